@@ -58,16 +58,16 @@ of the work succeeded, or that the Kubernetes API does not respond.`,
 				op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FORGET_CLUSTER}
 				return replaceCluster(cmd.Context(), env, op, q, o)
 			}
-			return execute(cmd.Context(), env, q, o)
+			return executeRequest(cmd.Context(), env, q, o)
 		},
 	}
 
-	specFlag(cmd, &file)
-	applyFlags(cmd, &o)
-	noRestartFlag(cmd, &noRestart)
-	pruneFlag(cmd, &prune)
-	budgetsFlag(cmd, &o.ignoreBudgets)
-	takeOverFlag(cmd, &o.takeOver)
+	addSpecFlag(cmd, &file)
+	addApplyFlags(cmd, &o)
+	addNoRestartFlag(cmd, &noRestart)
+	addPruneFlag(cmd, &prune)
+	addIgnoreBudgetsFlag(cmd, &o.ignoreBudgets)
+	addTakeOverFlag(cmd, &o.takeOver)
 	cmd.Flags().BoolVar(&newCluster, "new-cluster", false, "replace a lost cluster with a new, empty cluster")
 	cmd.Flags().StringVar(&o.confirm, "confirm", "", "the name of the Spec, to confirm --new-cluster")
 	newSpecFlag(cmd, &o.newSpec)

@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/cli/clitest"
 )
 
-func TestTheAuditIsShownWithEveryField(t *testing.T) {
+func TestAuditShowsEveryField(t *testing.T) {
 	r := newRig(t)
 	got := r.Run("audit", "--limit", "7", "--since", "2h", "--by", "tv", "-o", "json")
 	clitest.Wants(t, got, 0)

@@ -167,7 +167,7 @@ Exit code 0, whatever it shows.`,
 				doc.Backups = append(doc.Backups, backupCopyDoc{f.Name, terminal.TimeOrNull(f.At()), f.Bytes, problem.BackupPlaces[c.GetKind()], c.GetPlace()})
 			}
 			return env.Print(doc, func() {
-				showUnknown(env.Terminal, resp.GetUnknown())
+				showUnreachableHosts(env.Terminal, resp.GetUnknown())
 				showBackups(env.Terminal, doc.Backups)
 			})
 		},

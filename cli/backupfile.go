@@ -55,8 +55,8 @@ func (o backupOrigin) list(ctx context.Context, env *command.Env) (*controllerv1
 	return resp, err
 }
 
-// choose returns the name in args, or else the name of the newest backup.
-func (o backupOrigin) choose(ctx context.Context, env *command.Env, args []string) (string, error) {
+// chooseBackupName returns the name in args, or else the name of the newest backup.
+func (o backupOrigin) chooseBackupName(ctx context.Context, env *command.Env, args []string) (string, error) {
 	if len(args) > 0 {
 		return args[0], nil
 	}
@@ -107,7 +107,7 @@ func backupGetCommand(env *command.Env) *cobra.Command {
 		Long:    "get saves a backup under its name, still encrypted. The default is the newest backup.",
 		Example: "  hlctl backup get\n  hlctl backup get --dir /media/usb",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			name, err := from.choose(cmd.Context(), env, args)
+			name, err := from.chooseBackupName(cmd.Context(), env, args)
 			if err != nil {
 				return err
 			}
@@ -174,7 +174,7 @@ Exit codes: 0 intact, 1 damaged, from another fleet, or not found.`,
 				from.place = args[0]
 				args = nil
 			}
-			name, err := from.choose(cmd.Context(), env, args)
+			name, err := from.chooseBackupName(cmd.Context(), env, args)
 			if err != nil {
 				return err
 			}

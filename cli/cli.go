@@ -59,7 +59,7 @@ something was skipped, refused or failed, and something else was done or is heal
 	)
 	for _, path := range lists {
 		list, _, _ := root.Find(strings.Fields(path))
-		list.AddCommand(alsoAsLs(list, path))
+		list.AddCommand(lsSubcommand(list, path))
 	}
 
 	addCompletion(env, root)
@@ -79,8 +79,8 @@ var groups = []command.Group{
 	{Title: "access", Paths: []string{"kubeconfig", "ssh", "exec", "trust", "token", "audit"}},
 }
 
-// alsoAsLs returns a subcommand ls that does the same as list.
-func alsoAsLs(list *cobra.Command, path string) *cobra.Command {
+// lsSubcommand returns a subcommand ls that does the same as list.
+func lsSubcommand(list *cobra.Command, path string) *cobra.Command {
 	ls := &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "The same as hlctl " + path, Args: list.Args, RunE: list.RunE,
 		Long: "ls is another name for hlctl " + path + ".", Example: "  hlctl " + path + " ls",

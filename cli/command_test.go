@@ -122,7 +122,7 @@ func TestControllerThatDiesInARun(t *testing.T) {
 	clitest.Wants(t, r.Run("apply", "--yes"), 1, "internal error", "these steps will still finish: k3s-4 (booting)", "to continue, run the same command again")
 }
 
-func TestNoControllerAnswers(t *testing.T) {
+func TestUnreachableControllersAreListedInTheError(t *testing.T) {
 	r := newRig(t)
 	r.Configure("127.0.0.1:1", "127.0.0.1:2")
 	clitest.Wants(t, r.Run("hosts"), 1,
@@ -297,8 +297,8 @@ func TestFilesAreReadAsPeopleSaveThem(t *testing.T) {
 }
 
 func TestPlanExitCodes(t *testing.T) {
-	skip := silentNote("k3s-5", "pve5")
-	healthy := unchanged("k3s-1", "pve1")
+	skip := unreachableNote("k3s-5", "pve5")
+	healthy := unchangedNote("k3s-1", "pve1")
 	someStep := step("start/pve1/k3s-1", "stopped")
 	for name, c := range map[string]struct {
 		plan   *homelabv1.Plan
@@ -314,7 +314,7 @@ func TestPlanExitCodes(t *testing.T) {
 		"waiting, the rest is well": {&homelabv1.Plan{Notes: []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_WAITING, Guest: "k3s-5"}, healthy}}, nil, 3},
 		"skipped, a guest is well":  {&homelabv1.Plan{Notes: []*homelabv1.Note{skip}}, []*controllerv1.GuestStatus{{Health: controllerv1.Health_HEALTH_HEALTHY}}, 3},
 	} {
-		if got := exit.Code(planExit(c.plan, c.guests)); got != c.want {
+		if got := exit.Code(planExitError(c.plan, c.guests)); got != c.want {
 			t.Errorf("%s: exit %d, want %d", name, got, c.want)
 		}
 	}
@@ -440,7 +440,7 @@ func TestTablesFitEightyColumns(t *testing.T) {
 	}
 }
 
-func TestAMistypedCommandIsAMisuseInEveryGroup(t *testing.T) {
+func TestMistypedCommandIsAUsageErrorInEveryGroup(t *testing.T) {
 	r := newRig(t)
 	groups := 0
 	var try func(cmd *cobra.Command, args ...string)
@@ -468,7 +468,7 @@ func TestAMistypedCommandIsAMisuseInEveryGroup(t *testing.T) {
 	}
 }
 
-func TestASpecIsReadFromStandardInput(t *testing.T) {
+func TestSpecIsReadFromStandardInput(t *testing.T) {
 	r := newRig(t)
 	from := func(text string, args ...string) clitest.Result {
 		return r.RunWith(t.Context(), strings.NewReader(text), func(*command.Env) {}, args...)

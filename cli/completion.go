@@ -44,7 +44,7 @@ func addCompletion(env *command.Env, cmd *cobra.Command) {
 	for flag, kind := range flagValues {
 		// The error says that the command lacks the flag.
 		_ = cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-			return complete(cmd.Context(), env, []nameKind{kind}, typed), cobra.ShellCompDirectiveNoFileComp
+			return namesWithPrefix(cmd.Context(), env, []nameKind{kind}, typed), cobra.ShellCompDirectiveNoFileComp
 		})
 	}
 
@@ -63,15 +63,15 @@ func addCompletion(env *command.Env, cmd *cobra.Command) {
 
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, typed string) (names []string, _ cobra.ShellCompDirective) {
 		if len(args) == 0 || takesSeveral {
-			names = complete(cmd.Context(), env, kinds, typed)
+			names = namesWithPrefix(cmd.Context(), env, kinds, typed)
 		}
 		return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(args, name) }), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
-// complete returns the names that begin with what was typed. It returns none if the controller does not answer in time, and
+// namesWithPrefix returns the names that begin with what was typed. It returns none if the controller does not answer in time, and
 // prints nothing.
-func complete(ctx context.Context, env *command.Env, kinds []nameKind, typed string) []string {
+func namesWithPrefix(ctx context.Context, env *command.Env, kinds []nameKind, typed string) []string {
 	ctx, cancel := context.WithTimeout(rpc.WithSpec(ctx, env.Spec), completionTimeout)
 	defer cancel()
 	env.Warnings = io.Discard

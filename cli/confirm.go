@@ -24,15 +24,15 @@ func isShown(p *homelabv1.Plan) bool {
 	return len(p.GetSteps()) > 0 || p.GetForgetsCluster() || p.GetDrain() != nil || len(p.GetNext().GetSpecs())+len(p.GetNext().GetParts()) > 0
 }
 
-// plan shows a plan and asks for confirmation, unless the plan changes nothing. It returns the names whose
+// confirmPlan shows a plan and asks for confirmation, unless the plan changes nothing. It returns the names whose
 // destruction is confirmed, on the command line or by typing them.
-func (c confirmer) plan(ctx context.Context, p *homelabv1.Plan) ([]string, error) {
+func (c confirmer) confirmPlan(ctx context.Context, p *homelabv1.Plan) ([]string, error) {
 	o := c.options
 	if !isShown(p) {
 		return o.destroy, nil
 	}
 	if c.printer.Format == "table" {
-		c.printer.ShowPlan(p, o.outlook())
+		c.printer.ShowPlan(p, o.nextPhaseText())
 	}
 
 	var unconfirmed []string
@@ -51,19 +51,19 @@ func (c confirmer) plan(ctx context.Context, p *homelabv1.Plan) ([]string, error
 	need(p.GetNext().GetPreview().GetByName(), "", "")
 
 	onlyDestroys := !slices.ContainsFunc(unconfirmed, func(name string) bool { return consequences[name] != "" })
-	asks := c.asks()
+	asks := c.isInteractive()
 	switch {
 	case !asks && len(unconfirmed) > 0 && onlyDestroys && o.command != "":
 		return nil, fmt.Errorf("nothing was done: the destruction of %s must be confirmed by name:\n  %s --yes --destroy %s",
 			human.Abbreviate(unconfirmed, fewNames), o.command, strings.Join(slices.Concat(o.destroy, unconfirmed), ","))
 	case asks && len(unconfirmed) > fewNames && onlyDestroys:
-		return slices.Concat(o.destroy, unconfirmed), c.manyNames(ctx, unconfirmed)
+		return slices.Concat(o.destroy, unconfirmed), c.confirmNamesByCount(ctx, unconfirmed)
 	case o.yes && len(unconfirmed) > 0 && consequences[unconfirmed[0]] != "":
 		return nil, fmt.Errorf("nothing was done: --yes is not enough to %s; to confirm by name, add%s", o.consequence, flags)
 	case o.yes && len(unconfirmed) > 0:
 		return nil, fmt.Errorf("nothing was done: --yes does not confirm that %s %s destroyed; add%s", human.Enumerate(unconfirmed), show.IsAre(len(unconfirmed)), flags)
 	case !asks || len(unconfirmed) == 0:
-		return o.destroy, c.agree(ctx, "Do it?", flags)
+		return o.destroy, c.askYesNo(ctx, "Do it?", flags)
 	}
 
 	for _, name := range unconfirmed {
@@ -78,8 +78,8 @@ func (c confirmer) plan(ctx context.Context, p *homelabv1.Plan) ([]string, error
 	return append(slices.Clone(o.destroy), unconfirmed...), nil
 }
 
-// agree asks a question, unless --yes has answered it. flags are what must be added to --yes.
-func (c confirmer) agree(ctx context.Context, question, flags string) error {
+// askYesNo asks a question, unless --yes has answered it. flags are what must be added to --yes.
+func (c confirmer) askYesNo(ctx context.Context, question, flags string) error {
 	switch {
 	case c.options.yes:
 		return nil
@@ -98,8 +98,8 @@ func (c confirmer) agree(ctx context.Context, question, flags string) error {
 // fewNames is how many names a person types one by one.
 const fewNames = 2
 
-// manyNames lists the names, and has them confirmed together by their number.
-func (c confirmer) manyNames(ctx context.Context, names []string) error {
+// confirmNamesByCount lists the names, and has them confirmed together by their number.
+func (c confirmer) confirmNamesByCount(ctx context.Context, names []string) error {
 	phrase := fmt.Sprint("destroy ", len(names))
 	fmt.Fprintln(c.printer.ErrOut, c.printer.Wrap("This destroys "+human.Enumerate(names)+".", 0))
 	answer, err := c.ask(ctx, `Do it? Type "`+phrase+`": `)
@@ -109,13 +109,13 @@ func (c confirmer) manyNames(ctx context.Context, names []string) error {
 	return err
 }
 
-// spec asks whether this Spec is stored, and returns the confirmed name. It asks if the Spec is new, if it lacks running
+// confirmSpec asks whether this Spec is stored, and returns the confirmed name. It asks if the Spec is new, if it lacks running
 // guests, if a setting leaves something less protected, or if hlctl found the file by itself and showed no plan.
 // --yes is enough, except for a new Spec.
-func (c confirmer) spec(ctx context.Context, p *homelabv1.Plan) (string, error) {
+func (c confirmer) confirmSpec(ctx context.Context, p *homelabv1.Plan) (string, error) {
 	o := c.options
 	change := p.GetSpecChange()
-	asks := c.asks()
+	asks := c.isInteractive()
 	text := show.SpecChange(change)
 	indented := strings.ReplaceAll(text, "\n", "\n  ")
 	isNew := change.GetReplaces() != ""
@@ -169,10 +169,10 @@ func (c confirmer) spec(ctx context.Context, p *homelabv1.Plan) (string, error) 
 	return change.GetName(), err
 }
 
-// rename asks whether a stored Spec gets a new name. No flag confirms that, because a copy of the file
+// confirmRename asks whether a stored Spec gets a new name. No flag confirms that, because a copy of the file
 // looks the same. If nobody is asked, the controller refuses with the line that does.
-func (c confirmer) rename(ctx context.Context, change *homelabv1.SpecChange) (bool, error) {
-	if !c.asks() || c.options.newSpec != "" {
+func (c confirmer) confirmRename(ctx context.Context, change *homelabv1.SpecChange) (bool, error) {
+	if !c.isInteractive() || c.options.newSpec != "" {
 		return false, nil
 	}
 	answer, err := c.ask(ctx, show.SpecChange(change)+"\nRename the Spec? Type its old name: ")
@@ -182,8 +182,8 @@ func (c confirmer) rename(ctx context.Context, change *homelabv1.SpecChange) (bo
 	return err == nil, err
 }
 
-// asks reports whether a person answers the questions.
-func (c confirmer) asks() bool {
+// isInteractive reports whether a person answers the questions.
+func (c confirmer) isInteractive() bool {
 	return c.printer.Format == "table" && c.printer.InIsTerm && !c.options.yes
 }
 

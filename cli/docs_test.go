@@ -15,7 +15,7 @@ import (
 var typedInDocs = regexp.MustCompile("(?m)(?:^(?: {4,}|\\$ )?|`)hlctl ([^`\n#|>;&[\\\\]+)")
 
 // Each command that the manual shows exists, and takes its flags. Those in code blocks also run, in test/e2e.
-func TestHlctlTakesEveryCommandInTheDocs(t *testing.T) {
+func TestHlctlAcceptsEveryCommandInTheDocs(t *testing.T) {
 	pages, err := filepath.Glob("../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)

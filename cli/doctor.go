@@ -53,9 +53,9 @@ uploaded. It is written even if no controller responds.`,
 		Example: "  hlctl doctor\n  hlctl doctor --report report.md\n  hlctl doctor -o json | jq '.[] | select(.ok | not)'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("report") {
-				return doctorWithReport(cmd.Context(), env, reportFile)
+				return runDoctorWithReport(cmd.Context(), env, reportFile)
 			}
-			return doctor(cmd.Context(), env)
+			return runDoctor(cmd.Context(), env)
 		},
 	}
 
@@ -63,7 +63,7 @@ uploaded. It is written even if no controller responds.`,
 	return cmd
 }
 
-func doctor(ctx context.Context, env *command.Env) error {
+func runDoctor(ctx context.Context, env *command.Env) error {
 	docs, problems, err := runChecks(ctx, env)
 	if err != nil {
 		return err
@@ -75,12 +75,12 @@ func doctor(ctx context.Context, env *command.Env) error {
 	return err
 }
 
-// doctorWithReport writes the report whatever the checks find, unless the user interrupts them.
-func doctorWithReport(ctx context.Context, env *command.Env, file string) error {
+// runDoctorWithReport writes the report whatever the checks find, unless the user interrupts them.
+func runDoctorWithReport(ctx context.Context, env *command.Env, file string) error {
 	if err := report.CheckPath(file); err != nil {
 		return err
 	}
-	result := doctor(ctx, env)
+	result := runDoctor(ctx, env)
 	if ctx.Err() != nil {
 		return result
 	}
@@ -162,6 +162,6 @@ func showChecks(term *terminal.Terminal, docs []checkDoc, problems problem.List)
 		}
 	}
 	for _, e := range problems.Entries() {
-		showEntry(term, e, label(e.Kind.Info().Check))
+		showProblemEntry(term, e, label(e.Kind.Info().Check))
 	}
 }

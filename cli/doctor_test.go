@@ -13,7 +13,7 @@ import (
 
 func TestDoctorSaysWhatToTypeForEachProblem(t *testing.T) {
 	r := newRig(t)
-	r.Fleet = well()
+	r.Fleet = healthyStatus()
 	online := homelabv1.HostState_HOST_STATE_ONLINE
 	r.Fleet.Hosts = []*homelabv1.HostStatus{
 		{Name: "pve1", State: online, Observation: &homelabv1.Observation{PortsOpen: facts.Nof("add the rule IN ACCEPT -p tcp -dport 8400")}},
@@ -33,9 +33,9 @@ func TestDoctorSaysWhatToTypeForEachProblem(t *testing.T) {
 	}
 }
 
-func TestAReportChangesNothingThatDoctorPrints(t *testing.T) {
+func TestReportFlagDoesNotChangeDoctorOutput(t *testing.T) {
 	r := newRig(t)
-	r.Fleet = well()
+	r.Fleet = healthyStatus()
 	r.Kept = []*controllerv1.RunRecord{{Run: 9, State: "done"}, {Run: 8, State: "partial", What: "apply", Summary: &homelabv1.Summary{Failed: 1}}, {Run: 7, State: "failed"}}
 	check := func(want string) {
 		t.Helper()

@@ -32,7 +32,7 @@ interrupted, run it again.` + operationExits,
 		Example: "  hlctl hosts drain pve2\n  hlctl hosts drain pve2 --migrate --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.Host = args[0]
-			if err := execute(cmd.Context(), env, operationRequest(op, o), o); err != nil {
+			if err := executeRequest(cmd.Context(), env, operationRequest(op, o), o); err != nil {
 				return err
 			}
 			if env.Format == "table" && !o.dryRun {
@@ -91,7 +91,7 @@ guests back. It waits until their nodes are Ready, and uncordons them.` + operat
 		Example: "  hlctl hosts undrain pve2",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.Host = args[0]
-			return execute(cmd.Context(), env, operationRequest(op, o), o)
+			return executeRequest(cmd.Context(), env, operationRequest(op, o), o)
 		},
 	}
 

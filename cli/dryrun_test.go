@@ -16,7 +16,7 @@ func TestEveryCommandThatAsksHasADryRun(t *testing.T) {
 	// These need more than a controller's plan, and have their own tests, in cli/hosts and test/e2e too.
 	ownPlan := map[string]bool{"hosts remove": true, "k3s snapshot rm": true, "recover": true, "selftest": true}
 	r := newRig(t)
-	r.Planned = named("plan", step("destroy/pve1/k3s-1", "a reason"))
+	r.Planned = namedPlan("plan", step("destroy/pve1/k3s-1", "a reason"))
 	r.Planned.ByName = []string{"k3s-1"}
 	plan := r.Run("plan", "-o", "json")
 
@@ -55,10 +55,10 @@ func TestEveryCommandThatAsksHasADryRun(t *testing.T) {
 	}
 }
 
-func TestADryRunHasTheExitCodesOfPlan(t *testing.T) {
+func TestDryRunHasTheExitCodesOfPlan(t *testing.T) {
 	healthy := &homelabv1.Note{Kind: homelabv1.NoteKind_NOTE_KIND_UNCHANGED, Guest: "k3s-2", Text: "up to date"}
 	refused := &homelabv1.Note{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Guest: "k3s-1", Text: "no quorum"}
-	later := titled("Reboot pve1", hostStep(homelabv1.Action_ACTION_REBOOT, "pve1"))
+	later := titledPlan("Reboot pve1", hostStep(homelabv1.Action_ACTION_REBOOT, "pve1"))
 	r := newRig(t)
 
 	for _, c := range []struct {
@@ -76,8 +76,8 @@ func TestADryRunHasTheExitCodesOfPlan(t *testing.T) {
 		},
 		{line: "update", plan: &homelabv1.Plan{Notes: []*homelabv1.Note{refused}}, code: 1, says: "no quorum"},
 		{line: "k3s restore before", plan: &homelabv1.Plan{Notes: []*homelabv1.Note{refused, healthy}}, code: 3, says: "no quorum"},
-		{line: "k3s restore before --confirm homelab", plan: forgetting(), code: 2, says: "Phase 2 will then restore snapshot before"},
-		{line: "apply --new-cluster --confirm homelab", plan: forgetting(), code: 2, says: "Nothing was changed."},
+		{line: "k3s restore before --confirm homelab", plan: forgetPlan(), code: 2, says: "Phase 2 will then restore snapshot before"},
+		{line: "apply --new-cluster --confirm homelab", plan: forgetPlan(), code: 2, says: "Nothing was changed."},
 	} {
 		r.Planned = c.plan
 		got := r.Run(strings.Fields(c.line + " --yes --dry-run")...)
@@ -90,7 +90,7 @@ func TestADryRunHasTheExitCodesOfPlan(t *testing.T) {
 }
 
 // The fake cannot delete snapshots, so an attempt would fail.
-func TestAPlanOfHlctlItselfHasOnlyFieldsOfPlan(t *testing.T) {
+func TestClientSidePlanHasOnlyFieldsOfPlanJSON(t *testing.T) {
 	r := newRig(t)
 	r.Snaps = &controllerv1.ListSnapshotsResponse{Snapshots: []*homelabv1.Snapshot{{Name: "old", Host: "pve1"}}}
 	got := r.Run("k3s", "snapshot", "rm", "old", "--yes", "--dry-run", "-o", "json")
@@ -109,7 +109,7 @@ func (movedDefault) Plan(_ context.Context, req *controllerv1.PlanRequest) (*con
 	if req.GetToConfirm() {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "name one with --spec")
 	}
-	return &controllerv1.PlanResponse{Plan: restoring()}, nil
+	return &controllerv1.PlanResponse{Plan: restorePlan()}, nil
 }
 
 func TestApplyAsksForTheSpecBeforeItShowsAPlan(t *testing.T) {

@@ -34,7 +34,7 @@ var eventWords = map[homelabv1.EventKind]string{
 	homelabv1.EventKind_EVENT_KIND_WAITING:       "waiting",
 }
 
-func (t *eventLog) event(e *homelabv1.Event) {
+func (t *eventLog) printEvent(e *homelabv1.Event) {
 	word, ok := eventWords[e.GetKind()]
 	switch {
 	case e.GetKind() == homelabv1.EventKind_EVENT_KIND_NOTE, e.GetNote() == action.Needless:

@@ -36,8 +36,8 @@ type execution struct {
 	ended bool
 }
 
-// execute plans a request, asks for confirmation, runs the plan, and shows the run.
-func execute(ctx context.Context, env *command.Env, q *request, o applyOptions) error {
+// executeRequest plans a request, asks for confirmation, runs the plan, and shows the run.
+func executeRequest(ctx context.Context, env *command.Env, q *request, o applyOptions) error {
 	e, err := newExecution(ctx, env, q, o)
 	if err != nil {
 		return err
@@ -54,9 +54,9 @@ func execute(ctx context.Context, env *command.Env, q *request, o applyOptions) 
 	if !e.plan.GetPreliminary() || !e.ended {
 		return err
 	}
-	showHeading(env.Terminal, "\nNext: the remaining work")
+	showPhaseHeading(env.Terminal, "\nNext: the remaining work")
 	q.operation.AcceptsPreliminary = false
-	return cmp.Or(execute(ctx, env, q, o), err)
+	return cmp.Or(executeRequest(ctx, env, q, o), err)
 }
 
 // newExecution asks for the plan. The caller closes the connection to the controller.
@@ -66,7 +66,7 @@ func newExecution(ctx context.Context, env *command.Env, q *request, o applyOpti
 	appliesStored := q.operation == nil && len(q.spec) == 0 // the controller may need --spec for it, but not for hlctl plan
 	q.toConfirm = !o.dryRun && (asks || appliesStored)
 	q.verbose = o.verbose
-	c, resp, err := askPlan(ctx, env, q)
+	c, resp, err := requestPlan(ctx, env, q)
 	if err != nil {
 		return nil, err
 	}
@@ -80,13 +80,13 @@ func (e *execution) confirmAndRun(ctx context.Context) (err error) {
 	confirm := confirmer{e.env.Verbose(o.verbose), o}
 	for left, waited := 1, false; ; left-- {
 		confirmed := o
-		if confirmed.destroy, err = confirm.plan(ctx, e.plan); err != nil {
+		if confirmed.destroy, err = confirm.confirmPlan(ctx, e.plan); err != nil {
 			return err
 		}
 		if change := e.plan.GetSpecChange(); change.GetRenames() != "" && change.GetReplaces() != "" {
-			confirmed.renamesSpec, err = confirm.rename(ctx, change)
+			confirmed.renamesSpec, err = confirm.confirmRename(ctx, change)
 		} else {
-			confirmed.newSpec, err = confirm.spec(ctx, e.plan)
+			confirmed.newSpec, err = confirm.confirmSpec(ctx, e.plan)
 		}
 		if err != nil {
 			return err
@@ -149,21 +149,21 @@ func (e *execution) run(ctx context.Context, req *controllerv1.ApplyRequest) (ch
 		case err != nil && run.interrupted:
 			out.close()
 			return nil, run.explainInterruption(call.Err() != nil)
-		case err != nil && ctx.Err() == nil && e.request.outlastsController && out.cutOffByReboot(err):
-			out.cutOff()
+		case err != nil && ctx.Err() == nil && e.request.outlastsController && out.isCutOffByReboot(err):
+			out.abortPhase()
 			return nil, e.reconnect(ctx, req.GetGoalId(), out)
-		case err != nil && out.summary != nil && (errors.Is(err, io.EOF) || !out.partFollows()):
+		case err != nil && out.summary != nil && (errors.Is(err, io.EOF) || !out.mayHaveNextPhase()):
 			e.ended = true
-			return nil, show.ApplyExit(out.decisive())
+			return nil, show.ApplyExit(out.summaryForExitCode())
 		case err != nil:
 			out.close()
-			return nil, e.brokenOff(req.GetGoalId(), err, out.state)
+			return nil, e.lostRunError(req.GetGoalId(), err, out.state)
 		case resp.GetChangedPlan() != nil:
 			return resp.GetChangedPlan(), nil
 		}
 
 		// A controller does not start such a plan. If one does, hlctl stops the run at once.
-		if more := out.destroysMore(resp.GetPlan()); more != "" {
+		if more := out.unconfirmedDestructionText(resp.GetPlan()); more != "" {
 			if _, err := e.stopRun(ctx, req.GetGoalId()); err != nil {
 				return nil, fmt.Errorf("%w\n  %w", e.request.destroysMoreError(more), err)
 			}
@@ -173,8 +173,8 @@ func (e *execution) run(ctx context.Context, req *controllerv1.ApplyRequest) (ch
 	}
 }
 
-// brokenOff returns the error for a run whose end hlctl did not see.
-func (e *execution) brokenOff(goalID string, err error, s *show.RunState) error {
+// lostRunError returns the error for a run whose end hlctl did not see.
+func (e *execution) lostRunError(goalID string, err error, s *show.RunState) error {
 	switch {
 	case errors.Is(err, io.EOF):
 		return fmt.Errorf("the controller did not report how the run ended; to see what was done: hlctl runs show\n%s", toContinue)
@@ -193,7 +193,7 @@ func (e *execution) dryRun() error {
 	if err := e.env.Print(planJSON(e.plan), e.showDryRun); err != nil {
 		return err
 	}
-	return planExit(e.plan, e.guests)
+	return planExitError(e.plan, e.guests)
 }
 
 func (e *execution) showDryRun() {
@@ -203,7 +203,7 @@ func (e *execution) showDryRun() {
 	notes := show.CountNotes(e.plan)
 	switch {
 	case hasWork(e.plan):
-		printer.ShowPlan(e.plan, e.options.outlook())
+		printer.ShowPlan(e.plan, e.options.nextPhaseText())
 		e.env.ShowDryRunEnd()
 	case e.request.operation == nil, isShown(e.plan), notes.Skipped+notes.Refused+notes.Waiting > 0:
 		printer.ShowPlan(e.plan, "")

@@ -58,26 +58,28 @@ func (g *goalController) StopGoal(_ context.Context, req *controllerv1.StopGoalR
 	return &controllerv1.StopGoalResponse{WasRunning: true}, nil
 }
 
-func forgetting() *homelabv1.Plan {
-	p := named("forget", step("clean/pve1/k3s-1", "it belongs to the old cluster"))
+func forgetPlan() *homelabv1.Plan {
+	p := namedPlan("forget", step("clean/pve1/k3s-1", "it belongs to the old cluster"))
 	p.ForgetsCluster = true
 	p.ByName = []string{"homelab"}
 	return p
 }
 
-func restoring() *homelabv1.Plan { return named("restore", step("restore/pve1/k3s-1", "first server")) }
+func restorePlan() *homelabv1.Plan {
+	return namedPlan("restore", step("restore/pve1/k3s-1", "first server"))
+}
 
-func renaming() *homelabv1.Plan {
-	p := named("rename", step("adopt/pve1/files", "it was nas until now"))
+func renamePlan() *homelabv1.Plan {
+	p := namedPlan("rename", step("adopt/pve1/files", "it was nas until now"))
 	p.Steps[0].Was = "nas"
 	return p
 }
 
 var restoreArgs = []string{"k3s", "restore", "before", "--yes", "--confirm", "homelab"}
 
-func TestARestoreIsOneRequestWithOneQuestion(t *testing.T) {
+func TestRestoreIsOneRequestWithOneQuestion(t *testing.T) {
 	r := newRig(t)
-	g := withGoal(r, forgetting(), restoring(), &homelabv1.NextPart{})
+	g := withGoal(r, forgetPlan(), restorePlan(), &homelabv1.NextPart{})
 	onTerminal := func(env *command.Env) { env.InIsTerm = true }
 
 	got := r.RunWith(t.Context(), strings.NewReader("homelab\n"), onTerminal, "k3s", "restore", "before")
@@ -96,9 +98,9 @@ func TestARestoreIsOneRequestWithOneQuestion(t *testing.T) {
 	}
 }
 
-func TestTheLastPartOfAGoalGivesTheExitCodeAndTheLastLine(t *testing.T) {
+func TestLastPhaseOfAGoalGivesTheExitCodeAndTheLastLine(t *testing.T) {
 	r := newRig(t)
-	withGoal(r, forgetting(), restoring(), &homelabv1.NextPart{})
+	withGoal(r, forgetPlan(), restorePlan(), &homelabv1.NextPart{})
 	r.Fails = map[string]string{"restore/pve1/k3s-1": "no space"}
 
 	got := r.Run(append(restoreArgs, "-o", "json")...)
@@ -114,9 +116,9 @@ func TestTheLastPartOfAGoalGivesTheExitCodeAndTheLastLine(t *testing.T) {
 	}
 }
 
-func TestCtrlCBetweenThePartsStopsTheGoal(t *testing.T) {
+func TestCtrlCBetweenPhasesStopsTheGoal(t *testing.T) {
 	r := newRig(t)
-	g := withGoal(r, forgetting(), restoring(), &homelabv1.NextPart{})
+	g := withGoal(r, forgetPlan(), restorePlan(), &homelabv1.NextPart{})
 	ctx, ctrlC := context.WithCancel(t.Context())
 	defer ctrlC()
 	g.between = func(call context.Context) error {
@@ -131,9 +133,9 @@ func TestCtrlCBetweenThePartsStopsTheGoal(t *testing.T) {
 	}
 }
 
-func TestALostConnectionDoesNotStopTheGoal(t *testing.T) {
+func TestLostConnectionDoesNotStopTheGoal(t *testing.T) {
 	r := newRig(t)
-	g := withGoal(r, forgetting(), restoring(), &homelabv1.NextPart{})
+	g := withGoal(r, forgetPlan(), restorePlan(), &homelabv1.NextPart{})
 	g.between = func(context.Context) error { return errdefs.Errorf(errdefs.ErrUnavailable, "connection reset") }
 	clitest.Fails(t, r.Run(restoreArgs...), "continues without hlctl", "hlctl runs follow")
 	if g.stopped != "" {
@@ -141,21 +143,21 @@ func TestALostConnectionDoesNotStopTheGoal(t *testing.T) {
 	}
 }
 
-func TestTheConfirmationShowsAndNamesWhatTheSecondPartDestroys(t *testing.T) {
+func TestConfirmationNamesWhatTheSecondPhaseDestroys(t *testing.T) {
 	r := newRig(t)
-	preview := named("later", step("stop/pve1/files", "it hangs"), step("destroy/pve1/files", "", "stop/pve1/files"), step("create/pve1/files", "", "destroy/pve1/files"))
+	preview := namedPlan("later", step("stop/pve1/files", "it hangs"), step("destroy/pve1/files", "", "stop/pve1/files"), step("create/pve1/files", "", "destroy/pve1/files"))
 	preview.ByName = []string{"files"}
-	withGoal(r, renaming(), preview, &homelabv1.NextPart{Preview: preview})
+	withGoal(r, renamePlan(), preview, &homelabv1.NextPart{Preview: preview})
 	got := r.Run("apply", "--yes")
 	clitest.Wants(t, got, 1, "After the rename, apply continues with:", "it hangs")
 	clitest.Fails(t, got, "--yes --destroy files")
 	clitest.Wants(t, r.Run("apply", "--yes", "--destroy", "files"), 0, "After the rename: the remaining changes.")
 }
 
-func TestYesDoesNotConfirmASecondPartThatNowDestroysMore(t *testing.T) {
+func TestYesDoesNotConfirmASecondPhaseThatNowDestroysMore(t *testing.T) {
 	r := newRig(t)
-	withGoal(r, named("shown", step("start/pve1/k3s-1", "")), restoring(), &homelabv1.NextPart{Recreates: []string{"k3s-2"}})
-	now := named("now", step("start/pve1/k3s-1", ""))
+	withGoal(r, namedPlan("shown", step("start/pve1/k3s-1", "")), restorePlan(), &homelabv1.NextPart{Recreates: []string{"k3s-2"}})
+	now := namedPlan("now", step("start/pve1/k3s-1", ""))
 	now.Next = &homelabv1.NextPart{Recreates: []string{"k3s-2", "k3s-3"}}
 	r.Drifts = []*homelabv1.Plan{now}
 	got := r.Run("guests", "recreate", "--outdated", "--yes")
@@ -165,7 +167,7 @@ func TestYesDoesNotConfirmASecondPartThatNowDestroysMore(t *testing.T) {
 
 func TestManyDeletionsAreConfirmedTogether(t *testing.T) {
 	r := newRig(t)
-	r.Planned = named("shrink", step("destroy/pve1/w-3", ""), step("destroy/pve1/w-2", ""), step("destroy/pve1/w-1", ""))
+	r.Planned = namedPlan("shrink", step("destroy/pve1/w-3", ""), step("destroy/pve1/w-2", ""), step("destroy/pve1/w-1", ""))
 	r.Planned.ByName = []string{"w-1", "w-2", "w-3"}
 	clitest.Fails(t, r.Run("apply", "--yes", "--no-restart", "--destroy", "w-2"), " --no-restart --yes --destroy w-2,w-1,w-3\n")
 	typing := func(answer string) clitest.Result {
@@ -175,7 +177,7 @@ func TestManyDeletionsAreConfirmedTogether(t *testing.T) {
 	clitest.Wants(t, typing("destroy 3"), 0, "3 done")
 }
 
-func TestAnOlderControllerDoesNotIgnorePrune(t *testing.T) {
+func TestOlderControllerDoesNotIgnorePrune(t *testing.T) {
 	r := newRig(t)
 	r.Hold = func(context.Context, *controllerv1.ApplyResponse) { t.Error("apply was called") }
 	clitest.Fails(t, r.Run("apply", "--prune", "--yes"), "does not know --prune")

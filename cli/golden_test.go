@@ -65,7 +65,7 @@ func TestGoldens(t *testing.T) {
 					got.Files = append(got.Files, f)
 					continue
 				}
-				got.Files = append(got.Files, txtar.File{Name: f.Name, Data: []byte(r.shown(line))})
+				got.Files = append(got.Files, txtar.File{Name: f.Name, Data: []byte(r.runAndRecord(line))})
 			}
 
 			want := string(txtar.Format(archive))
@@ -84,8 +84,8 @@ func TestGoldens(t *testing.T) {
 	}
 }
 
-// shown runs one command line and writes down what came of it.
-func (r *rig) shown(line string) string {
+// runAndRecord runs one command line and writes down what came of it.
+func (r *rig) runAndRecord(line string) string {
 	line, input, asked := strings.Cut(line, " < ")
 	res := r.RunWith(r.T.Context(), strings.NewReader(input+"\n"), func(a *command.Env) { a.InIsTerm = asked }, strings.Fields(line)...)
 	text := res.Out

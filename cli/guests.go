@@ -81,7 +81,7 @@ all addresses as a list.`,
 					return err
 				}
 				if len(g.GetAddresses()) == 0 {
-					return fmt.Errorf("%s has no known address%s; see: hlctl guests show %s", g.GetName(), bracketed(g.GetReason()), g.GetName())
+					return fmt.Errorf("%s has no known address%s; see: hlctl guests show %s", g.GetName(), parenthesize(g.GetReason()), g.GetName())
 				}
 				return env.Print(g.GetAddresses(), func() { env.Println(g.GetAddresses()[0]) })
 			},

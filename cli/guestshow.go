@@ -92,7 +92,7 @@ func showGuest(term *terminal.Terminal, g *controllerv1.GuestStatus) {
 		line("image", "unknown")
 	}
 	if g.GetOutdated() {
-		line("outdated", words.Outdated+"; "+adviceText(g.GetToRenew()))
+		line("outdated", words.Outdated+"; "+fixesText(g.GetToRenew()))
 	}
 
 	if h := g.GetHardware(); h != nil {
@@ -142,7 +142,7 @@ var healthColours = map[string]string{
 // it.
 func reasonText(g *controllerv1.GuestStatus) string {
 	if words.StoppedOnPurpose(g) {
-		return "on purpose; " + adviceText(g.GetToStart())
+		return "on purpose; " + fixesText(g.GetToStart())
 	}
 	return strings.TrimSpace(g.GetReason())
 }

@@ -34,17 +34,17 @@ func allCommands(c *cobra.Command) []*cobra.Command {
 
 func wordsOf(c *cobra.Command) []string { return strings.Fields(c.CommandPath())[1:] }
 
-// printed returns all that a command line prints, on a terminal of 80 columns.
-func printed(t *testing.T, args ...string) string {
+// printedOutput returns all that a command line prints, on a terminal of 80 columns.
+func printedOutput(t *testing.T, args ...string) string {
 	var out strings.Builder
 	env := command.New(&terminal.Terminal{Out: &out, ErrOut: &out, Columns: 80})
 	env.Run(t.Context(), rootCommand(env), args)
 	return out.String()
 }
 
-func TestTheHelpOfHlctlFitsOneScreen(t *testing.T) {
+func TestRootHelpFitsOneScreen(t *testing.T) {
 	t.Setenv("COLUMNS", "")
-	help := printed(t, "--help")
+	help := printedOutput(t, "--help")
 	if lines := strings.Count(help, "\n"); lines > 23 {
 		t.Errorf("got %d lines, want at most 23:\n%s", lines, help)
 	}
@@ -53,7 +53,7 @@ func TestTheHelpOfHlctlFitsOneScreen(t *testing.T) {
 
 func TestEachCommandIsInOneGroup(t *testing.T) {
 	root := wholeTree(t)
-	all := printed(t, "help", "--all")
+	all := printedOutput(t, "help", "--all")
 	count := map[string]int{}
 	for _, g := range groups {
 		for _, path := range g.Paths {
@@ -82,7 +82,7 @@ func TestEachHelpHasItsPartsInOrder(t *testing.T) {
 	for _, c := range allCommands(wholeTree(t))[1:] {
 		order := `^` + regexp.QuoteMeta(c.Short) + `\.\n\nUsage: ` + c.CommandPath() + `.*\n\nExamples:\n` + rows +
 			`(Commands:\n` + rows + `)?(Flags:\n` + rows + `)?Flags of all commands: .*\n`
-		help := printed(t, append([]string{"help"}, wordsOf(c)...)...)
+		help := printedOutput(t, append([]string{"help"}, wordsOf(c)...)...)
 		top := regexp.MustCompile(order).FindString(help)
 		if top == "" {
 			t.Errorf("want a summary, usage, examples, commands and flags, got:\n%s", help)
@@ -105,8 +105,8 @@ func TestEachHelpFitsTheTerminalAndBreaksNoCommand(t *testing.T) {
 	for _, width := range []int{60, 80} {
 		t.Setenv("COLUMNS", strconv.Itoa(width))
 		for _, c := range allCommands(wholeTree(t)) {
-			help := printed(t, append([]string{"help", "--all"}, wordsOf(c)...)...)
-			for line := range strings.SplitSeq(help+printed(t, append([]string{"help"}, wordsOf(c)...)...), "\n") {
+			help := printedOutput(t, append([]string{"help", "--all"}, wordsOf(c)...)...)
+			for line := range strings.SplitSeq(help+printedOutput(t, append([]string{"help"}, wordsOf(c)...)...), "\n") {
 				excused := width < 80 && copied.MatchString(line)
 				if len([]rune(line)) > width && !excused && !strings.HasPrefix(line, "  echo ") {
 					t.Errorf("%s, %d columns: %s", c.CommandPath(), width, line)
@@ -169,9 +169,9 @@ func TestEachCommandHasOneRisk(t *testing.T) {
 	}
 }
 
-// suggested returns the commands that hlctl suggests for a command line.
-func suggested(t *testing.T, args ...string) []string {
-	out := printed(t, args...)
+// suggestedCommands returns the commands that hlctl suggests for a command line.
+func suggestedCommands(t *testing.T, args ...string) []string {
+	out := printedOutput(t, args...)
 	if !strings.HasPrefix(out, "error: unknown command") {
 		t.Fatalf("%s printed %q, want an unknown command", args, out)
 	}
@@ -183,7 +183,7 @@ func suggested(t *testing.T, args ...string) []string {
 	return strings.Split(strings.ReplaceAll(guess, "hlctl ", ""), " or ")
 }
 
-func TestAMistypedCommandSuggestsNothingRiskier(t *testing.T) {
+func TestMistypedCommandSuggestsNothingRiskier(t *testing.T) {
 	for _, c := range allCommands(wholeTree(t))[1:] {
 		name := c.Name()
 		parent := c.Parent()
@@ -198,7 +198,7 @@ func TestAMistypedCommandSuggestsNothingRiskier(t *testing.T) {
 			if _, rest, _ := c.Root().Find(line); len(rest) == 0 {
 				continue // it is a command
 			}
-			for _, s := range suggested(t, line...) {
+			for _, s := range suggestedCommands(t, line...) {
 				if slices.Contains(deleting, s) {
 					t.Errorf("%s, for %s, suggests %s, want no command that deletes", line, c.CommandPath(), s)
 				}
@@ -218,7 +218,7 @@ func TestCommandSuggestions(t *testing.T) {
 		"hosts delete": "", "hosts stop": "", "hosts update": "update HOST", "hosts rebot": "hosts reboot", "images remove": "",
 		"k3s restart": "", "k3s ls": "k3s snapshot ls", "trust remove": "", "status update": "",
 	} {
-		if got := strings.Join(suggested(t, strings.Fields(line)...), " or "); got != want {
+		if got := strings.Join(suggestedCommands(t, strings.Fields(line)...), " or "); got != want {
 			t.Errorf("%s suggests %q, want %q", line, got, want)
 		}
 	}

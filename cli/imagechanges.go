@@ -38,7 +38,7 @@ Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
 			if err := q.useSpecFile(cmd.Context(), env.Terminal, file); err != nil {
 				return err
 			}
-			return execute(cmd.Context(), env, q, o)
+			return executeRequest(cmd.Context(), env, q, o)
 		},
 	}
 
@@ -69,9 +69,9 @@ Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			q := operationRequest(op, o)
 			if o.dryRun {
-				return wouldPrune(cmd.Context(), env, q, o.verbose)
+				return showPrunePreview(cmd.Context(), env, q, o.verbose)
 			}
-			return execute(cmd.Context(), env, q, o)
+			return executeRequest(cmd.Context(), env, q, o)
 		},
 	}
 
@@ -80,9 +80,9 @@ Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
 	return cmd
 }
 
-// wouldPrune prints what a prune would remove, and why it would keep the rest.
-func wouldPrune(ctx context.Context, env *command.Env, q *request, verbose bool) error {
-	c, resp, err := askPlan(ctx, env, q)
+// showPrunePreview prints what a prune would remove, and why it would keep the rest.
+func showPrunePreview(ctx context.Context, env *command.Env, q *request, verbose bool) error {
+	c, resp, err := requestPlan(ctx, env, q)
 	if err != nil {
 		return err
 	}

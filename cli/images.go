@@ -144,7 +144,7 @@ func showImageTable(term *terminal.Terminal, images []*controllerv1.ImageStatus)
 			template = strconv.Itoa(int(i.GetTemplate()))
 		}
 
-		done, note := doneText(i)
+		done, note := downloadedText(i)
 		whose := terminal.Cell{Text: how, Colour: verifiedColours[how]}
 		if !isComplete(i) {
 			whose = terminal.Plain("-") // only a complete file is verified
@@ -175,8 +175,8 @@ func isComplete(i *controllerv1.ImageStatus) bool {
 	return !i.GetActive() && i.GetBytes() > 0 && i.GetDoneBytes() >= i.GetBytes()
 }
 
-// doneText returns how much of a file is on the host, and a remark.
-func doneText(i *controllerv1.ImageStatus) (done, note string) {
+// downloadedText returns how much of a file is on the host, and a remark.
+func downloadedText(i *controllerv1.ImageStatus) (done, note string) {
 	switch {
 	case isComplete(i) && !i.GetCurrent():
 		return "100%", "older than the current " + i.GetName()

@@ -22,7 +22,7 @@ const digest = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef
 
 // storedImages are the images of a fleet: whole ones, an older one, and parts.
 func storedImages() *controllerv1.StatusResponse {
-	s := fleet()
+	s := mixedStatus()
 	image := func(name, host string) *controllerv1.ImageStatus {
 		return &controllerv1.ImageStatus{
 			Name: name, Host: host, Storage: "local", Type: homelabv1.ImageType_IMAGE_TYPE_DISK, Format: "qcow2", Bytes: 596 << 20, DoneBytes: 596 << 20,
@@ -58,25 +58,25 @@ func storedImages() *controllerv1.StatusResponse {
 }
 
 // fetching is the plan of images that are fetched, of which one is made a template.
-func fetchingImages() *homelabv1.Plan {
+func imageFetchPlan() *homelabv1.Plan {
 	fetch := func(host, image string) *homelabv1.Step {
 		return step("fetch/"+host+"/"+image, host+" does not hold it yet")
 	}
 	p := &homelabv1.Plan{Digest: "images", Steps: []*homelabv1.Step{
-		fetch("pve1", "noble"), fetch("pve2", "noble"), fetch("pve3", "noble"), fetch("pve2", "tools"), madeTemplate("pve2", 9000),
+		fetch("pve1", "noble"), fetch("pve2", "noble"), fetch("pve3", "noble"), fetch("pve2", "tools"), templateStep("pve2", 9000),
 	}}
 	p.Steps[3].Reason = "it stands for another file now: 0123456789ab -> f123456789ab"
 	return p
 }
 
-func madeTemplate(host string, vmid int32) *homelabv1.Step {
+func templateStep(host string, vmid int32) *homelabv1.Step {
 	s := step("template/"+host+"/noble", "2 guests are to be cloned from it", "fetch/"+host+"/noble")
 	s.Vmid = vmid
 	return s
 }
 
-// pruning removes a template and two files, and leaves one alone.
-func pruning() *homelabv1.Plan {
+// prunePlan removes a template and two files, and leaves one alone.
+func prunePlan() *homelabv1.Plan {
 	template := step("prune/pve1/noble", "no disk stands on it")
 	file := step("prune/pve2/noble", "nobody is made of it")
 	forgotten := step("prune/pve2/x", "no name stands for it")
@@ -93,9 +93,9 @@ func pruning() *homelabv1.Plan {
 	}
 }
 
-// cloning makes a guest from a template of its host.
-func cloning() *homelabv1.Plan {
-	p := &homelabv1.Plan{Digest: "cloning", Steps: []*homelabv1.Step{step("fetch/pve1/noble", "pve1 does not hold it yet"), madeTemplate("pve1", 9000)}}
+// clonePlan makes a guest from a template of its host.
+func clonePlan() *homelabv1.Plan {
+	p := &homelabv1.Plan{Digest: "cloning", Steps: []*homelabv1.Step{step("fetch/pve1/noble", "pve1 does not hold it yet"), templateStep("pve1", 9000)}}
 	for _, guest := range []string{"k3s-1", "k3s-2"} {
 		create := step("create/pve1/"+guest, "there is no VM of it: VM 201, a linked clone of template 9000", "template/pve1/noble")
 		create.Clone = homelabv1.CloneKind_CLONE_KIND_LINKED
@@ -117,7 +117,7 @@ func TestImageOperationsAskForWhatIsTyped(t *testing.T) {
 	} {
 		t.Run(command, func(t *testing.T) {
 			r := newRig(t)
-			r.Planned = fetchingImages()
+			r.Planned = imageFetchPlan()
 			r.Hold = func(context.Context, *controllerv1.ApplyResponse) {
 				t.Error("it was carried out without being confirmed")
 			}
@@ -126,7 +126,7 @@ func TestImageOperationsAskForWhatIsTyped(t *testing.T) {
 
 			r.Hold = nil
 			clitest.Wants(t, r.Run(append(strings.Fields(command), "--yes")...), 0, "4 done")
-			got := r.planned()
+			got := r.lastPlanRequest()
 			if diff := cmp.Diff(want, got.GetOperation(), protocmp.Transform()); diff != "" {
 				t.Errorf("-want +got:\n%s", diff)
 			}
@@ -142,19 +142,19 @@ func TestDryPruneReachesNoHost(t *testing.T) {
 	scenes["prune"](r.Fake)
 	r.Hold = func(context.Context, *controllerv1.ApplyResponse) { t.Error("apply was called") }
 	clitest.Wants(t, r.Run("images", "prune", "--dry-run", "--yes"), 0, "1 template to remove, 2 image files to remove.   hlctl images prune")
-	r.Planned = &homelabv1.Plan{Notes: pruning().GetNotes()}
+	r.Planned = &homelabv1.Plan{Notes: prunePlan().GetNotes()}
 	clitest.Wants(t, r.Run("images", "prune", "--dry-run"), 0, "pve3: template 9001 of noble stays", "Nothing to remove.")
 }
 
 func TestPruneOfMoreThanWasShownIsNotConfirmed(t *testing.T) {
 	r := newRig(t)
 	scenes["prune"](r.Fake)
-	less := pruning()
+	less := prunePlan()
 	less.Digest = "less"
 	less.Steps = less.GetSteps()[1:2]
-	r.Planned, r.Drifts = less, []*homelabv1.Plan{pruning()}
+	r.Planned, r.Drifts = less, []*homelabv1.Plan{prunePlan()}
 	clitest.Wants(t, r.Run("images", "prune", "--yes"), 1, "destroys more than you confirmed (affects image 0123456789ab on pve2 and template 9000 of noble on pve1)")
-	r.Planned = pruning()
+	r.Planned = prunePlan()
 	r.Drifts = []*homelabv1.Plan{less}
 	clitest.Wants(t, r.Run("images", "prune", "--yes"), 0, "image noble  removed on pve2")
 }
@@ -163,7 +163,7 @@ func TestPruneOfMoreThanWasShownIsNotConfirmed(t *testing.T) {
 func TestTransferProgressIsThrottledInALog(t *testing.T) {
 	var out clitest.Buffer
 	a := show.Printer{Terminal: &terminal.Terminal{Out: &out, Now: func() time.Time { return clitest.Noon }, Columns: 80, Format: "table"}}
-	p := fetchingImages()
+	p := imageFetchPlan()
 	s := show.NewRunState(p)
 	l := a.NewView(s)
 	defer l.Close()
@@ -189,7 +189,7 @@ func TestTransferProgressIsThrottledInALog(t *testing.T) {
 }
 
 func TestInterruptedFetchNamesTheImage(t *testing.T) {
-	s := show.NewRunState(fetchingImages())
+	s := show.NewRunState(imageFetchPlan())
 	s.Event(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Step: "fetch/pve3/noble", Host: "pve3"}, clitest.Noon)
 	if diff := cmp.Diff([]string{"image noble on pve3 (fetching)"}, s.ActiveGuests()); diff != "" {
 		t.Errorf("ActiveGuests (-want +got):\n%s", diff)

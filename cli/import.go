@@ -91,7 +91,7 @@ Exit codes: 0 done, 1 failed, 3 some VMs could not be seen.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return importVMs(env, cmd, do) },
 	}
 
-	specFlag(cmd, &do.file)
+	addSpecFlag(cmd, &do.file)
 	cmd.Flags().BoolVar(&all, "all", false, "all VMs that are not in the Spec")
 	cmd.Flags().StringVar(&do.host, "host", "", "only on this host")
 	cmd.Flags().BoolVar(&do.write, "write", false, "add the guests to the Spec's file")
@@ -108,11 +108,11 @@ func importVMs(env *command.Env, cmd *cobra.Command, do importOptions) error {
 		return fmt.Errorf("--write needs a regular file, not %s; omit --write to print the guests", do.file)
 	}
 
-	file, err := specToAddTo(cmd.Context(), env.Terminal, do.file)
+	file, err := readImportSpec(cmd.Context(), env.Terminal, do.file)
 	if err != nil {
 		return err
 	}
-	resp, err := inventory(cmd.Context(), env, do)
+	resp, err := fetchInventory(cmd.Context(), env, do)
 	if err != nil {
 		return err
 	}
@@ -148,8 +148,8 @@ func importVMs(env *command.Env, cmd *cobra.Command, do importOptions) error {
 	return nil
 }
 
-// inventory asks Proxmox's API if the flags name one, else the controller.
-func inventory(ctx context.Context, env *command.Env, do importOptions) (importer.Inventory, error) {
+// fetchInventory asks Proxmox's API if the flags name one, else the controller.
+func fetchInventory(ctx context.Context, env *command.Env, do importOptions) (importer.Inventory, error) {
 	if do.api.URL == "" {
 		status, err := env.Status(ctx, true, false)
 		return importer.OfFleet(status), err
@@ -179,8 +179,8 @@ func inspectK3s(ctx context.Context, env *command.Env, vms []importer.VM, file *
 	return ctx.Err()
 }
 
-// specToAddTo reads the Spec for an import. A missing or empty file counts as no Spec.
-func specToAddTo(ctx context.Context, term *terminal.Terminal, name string) (importer.File, error) {
+// readImportSpec reads the Spec for an import. A missing or empty file counts as no Spec.
+func readImportSpec(ctx context.Context, term *terminal.Terminal, name string) (importer.File, error) {
 	read, err := readSpec(ctx, term, name)
 	switch {
 	case errors.As(err, new(missingSpecError)), err == nil && len(bytes.TrimSpace(read.written)) == 0:
@@ -218,14 +218,14 @@ func printImport(term *terminal.Terminal, from importer.Inventory, file importer
 	}
 
 	if err == nil {
-		hintImport(term, im, do, len(file.Text) == 0)
+		showImportNextSteps(term, im, do, len(file.Text) == 0)
 	}
 	return err
 }
 
-// hintImport prints the next commands. whole means that there was no Spec, so that the import printed a complete
+// showImportNextSteps prints the next commands. whole means that there was no Spec, so that the import printed a complete
 // one.
-func hintImport(term *terminal.Terminal, im *importer.Import, do importOptions, whole bool) {
+func showImportNextSteps(term *terminal.Terminal, im *importer.Import, do importOptions, whole bool) {
 	say := func(format string, args ...any) { fmt.Fprintf(term.ErrOut, format+"\n", args...) }
 	switch line := im.Line(); {
 	case do.write:

@@ -30,8 +30,8 @@ type diskDoc struct {
 	Bytes   *int64 `json:"bytes"`
 }
 
-// keptDoc is an old system disk of a guest.
-type keptDoc struct {
+// retainedDiskDoc is an old system disk of a guest.
+type retainedDiskDoc struct {
 	Guest   string  `json:"guest"`
 	Host    string  `json:"host"`
 	VMID    int32   `json:"vmid"`
@@ -41,11 +41,11 @@ type keptDoc struct {
 	// Held says why the disk does not expire.
 	Held string `json:"held,omitempty"`
 	// WaysOut is only in a status.
-	WaysOut []wayDoc `json:"waysOut,omitempty"`
+	WaysOut []fixDoc `json:"waysOut,omitempty"`
 }
 
-func keptJSON(k *homelabv1.KeptDisk) keptDoc {
-	return keptDoc{k.GetGuest(), k.GetHost(), k.GetVmid(), k.GetStorage(), k.GetSizeBytes(), terminal.TimestampOrNull(k.GetUntil()), k.GetHeld(), waysJSON(remediation.Of(k.GetWaysOut()))}
+func retainedDiskJSON(k *homelabv1.KeptDisk) retainedDiskDoc {
+	return retainedDiskDoc{k.GetGuest(), k.GetHost(), k.GetVmid(), k.GetStorage(), k.GetSizeBytes(), terminal.TimestampOrNull(k.GetUntil()), k.GetHeld(), fixesJSON(remediation.Of(k.GetWaysOut()))}
 }
 
 // unknownDoc is a host that could not be asked, with the reason.
@@ -62,8 +62,8 @@ func unknownJSON(notes []*homelabv1.Note) []unknownDoc {
 	return docs
 }
 
-// wayDoc is one way out in JSON. Each kind has only its own fields.
-type wayDoc struct {
+// fixDoc is one way out in JSON. Each kind has only its own fields.
+type fixDoc struct {
 	Kind    string `json:"kind"`
 	Purpose string `json:"purpose"`
 	Because string `json:"because,omitempty"`
@@ -74,24 +74,24 @@ type wayDoc struct {
 	Key   string   `json:"key,omitempty"`
 	Value string   `json:"value,omitempty"`
 	Until *string  `json:"until,omitempty"`
-	Next  *wayDoc  `json:"next,omitempty"`
+	Next  *fixDoc  `json:"next,omitempty"`
 }
 
-func waysJSON(ways []remediation.Way) []wayDoc {
-	docs := []wayDoc{}
+func fixesJSON(ways []remediation.Way) []fixDoc {
+	docs := []fixDoc{}
 	for _, w := range ways {
-		docs = append(docs, wayJSON(w))
+		docs = append(docs, fixJSON(w))
 	}
 	return docs
 }
 
-func wayJSON(w remediation.Way) wayDoc {
-	doc := wayDoc{
+func fixJSON(w remediation.Way) fixDoc {
+	doc := fixDoc{
 		Kind: human.Word(w.Kind, "WAY_KIND_"), Purpose: w.Purpose, Because: w.Because, Args: w.Argv(),
 		Host: w.Host, Shell: w.Shell, Key: w.Key, Value: w.Value, Until: terminal.TimeOrNull(w.Until),
 	}
 	if w.Next != nil {
-		doc.Next = new(wayJSON(*w.Next))
+		doc.Next = new(fixJSON(*w.Next))
 	}
 	return doc
 }

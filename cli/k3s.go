@@ -42,12 +42,12 @@ Exit code 3 if the k3s API does not respond.`,
 
 				doc := clusterJSON(resp)
 				if doc == nil {
-					doc = &clusterDoc{API: "unknown", Etcd: "unknown", Nodes: []nodeDoc{}, Members: []memberDoc{}, Findings: []findingDoc{}, LastSnapshotOn: []string{}}
+					doc = &clusterDoc{API: "unknown", Etcd: "unknown", Nodes: []nodeDoc{}, Members: []clusterNodeDoc{}, Findings: []findingDoc{}, LastSnapshotOn: []string{}}
 				}
 				if err := env.Print(doc, func() { showCluster(env.Terminal, resp) }); err != nil {
 					return err
 				}
-				return clusterExit(resp)
+				return clusterExitError(resp)
 			},
 		},
 		&cobra.Command{
@@ -67,11 +67,11 @@ Exit code 3 if the k3s API does not respond.`,
 					return err
 				}
 
-				docs := membersJSON(resp)
-				silent := clusterExit(resp)
+				docs := clusterNodesJSON(resp)
+				silent := clusterExitError(resp)
 				err = env.Print(docs, func() {
 					if len(docs) > 0 || silent == nil {
-						showMembers(env, docs)
+						showNodes(env, docs)
 					}
 				})
 				return cmp.Or(err, silent)
@@ -82,13 +82,13 @@ Exit code 3 if the k3s API does not respond.`,
 	return cmd
 }
 
-// clusterExit returns exit code 3 if there is a cluster whose API does not answer.
-func clusterExit(resp *controllerv1.StatusResponse) error {
+// clusterExitError returns exit code 3 if there is a cluster whose API does not answer.
+func clusterExitError(resp *controllerv1.StatusResponse) error {
 	c := resp.GetCluster()
 	if c == nil || c.GetApi().GetTruth() == homelabv1.Truth_TRUTH_YES {
 		return nil
 	}
-	why := cmp.Or(c.GetLost(), "the k3s API does not respond"+bracketed(c.GetApi().GetReason())+"; to see why: hlctl status")
+	why := cmp.Or(c.GetLost(), "the k3s API does not respond"+parenthesize(c.GetApi().GetReason())+"; to see why: hlctl status")
 	return &exit.Error{Code: exit.Partial, Err: errors.New(why)}
 }
 

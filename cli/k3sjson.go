@@ -8,8 +8,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// memberDoc is one node in JSON; its fields are a contract.
-type memberDoc struct {
+// clusterNodeDoc is one node in JSON; its fields are a contract.
+type clusterNodeDoc struct {
 	Name    string `json:"name"`
 	ID      string `json:"id"`
 	Guest   string `json:"guest"`
@@ -49,9 +49,9 @@ type clusterDoc struct {
 	LastSnapshot   *string  `json:"lastSnapshot"`
 	LastSnapshotOn []string `json:"lastSnapshotOn"`
 
-	Nodes    []nodeDoc    `json:"nodes"`
-	Members  []memberDoc  `json:"members"`
-	Findings []findingDoc `json:"findings"`
+	Nodes    []nodeDoc        `json:"nodes"`
+	Members  []clusterNodeDoc `json:"members"`
+	Findings []findingDoc     `json:"findings"`
 }
 
 // findingDoc is one difference between Spec, Nodes and etcd members in JSON.
@@ -81,7 +81,7 @@ func clusterJSON(resp *controllerv1.StatusResponse) *clusterDoc {
 
 	doc := &clusterDoc{
 		API: truthWord(c.GetApi()), Etcd: truthWord(c.GetEtcd()), Version: c.GetVersion(), Voters: c.GetVoters(),
-		HealthyVoters: c.GetHealthyVoters(), Quorum: c.GetQuorum(), Nodes: []nodeDoc{}, Members: membersJSON(resp), NewerPatch: c.GetNewerPatch(),
+		HealthyVoters: c.GetHealthyVoters(), Quorum: c.GetQuorum(), Nodes: []nodeDoc{}, Members: clusterNodesJSON(resp), NewerPatch: c.GetNewerPatch(),
 	}
 	if d := c.GetDatastore(); d != homelabv1.Datastore_DATASTORE_UNSPECIFIED {
 		doc.Datastore = strings.ToLower(strings.TrimPrefix(d.String(), "DATASTORE_"))
@@ -104,12 +104,12 @@ func clusterJSON(resp *controllerv1.StatusResponse) *clusterDoc {
 	return doc
 }
 
-// membersJSON lists the etcd members, and then the k3s agents, which have no id and no vote.
-func membersJSON(resp *controllerv1.StatusResponse) []memberDoc {
-	docs := []memberDoc{}
+// clusterNodesJSON lists the etcd members, and then the k3s agents, which have no id and no vote.
+func clusterNodesJSON(resp *controllerv1.StatusResponse) []clusterNodeDoc {
+	docs := []clusterNodeDoc{}
 	for _, m := range resp.GetCluster().GetMembers() {
 		e := m.GetMember()
-		docs = append(docs, memberDoc{
+		docs = append(docs, clusterNodeDoc{
 			Name: e.GetName(), ID: e.GetId(), Guest: m.GetGuest(), Role: "server", Voter: !e.GetLearner(), Learner: e.GetLearner(),
 			Healthy: e.GetHealthy().GetTruth() == homelabv1.Truth_TRUTH_YES, FsyncSeconds: fsyncSeconds(resp, m.GetGuest()),
 		})
@@ -117,7 +117,7 @@ func membersJSON(resp *controllerv1.StatusResponse) []memberDoc {
 
 	for _, n := range resp.GetCluster().GetNodes() {
 		if !n.GetServer() {
-			docs = append(docs, memberDoc{
+			docs = append(docs, clusterNodeDoc{
 				Name: n.GetName(), Guest: guestOfNode(resp, n.GetName()), Role: "agent",
 				Healthy: n.GetReady().GetTruth() == homelabv1.Truth_TRUTH_YES,
 			})

@@ -18,14 +18,14 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-func showMembers(env *command.Env, docs []memberDoc) {
+func showNodes(env *command.Env, docs []clusterNodeDoc) {
 	if len(docs) == 0 {
 		env.Println("No nodes were found.  " + env.Line(remediation.K3sStatus))
 		return
 	}
 
 	heading := []string{"GUEST", "ROLE", "ETCD", "HEALTH", "NAME", "ID"}
-	measured := slices.ContainsFunc(docs, func(m memberDoc) bool { return m.FsyncSeconds != nil })
+	measured := slices.ContainsFunc(docs, func(m clusterNodeDoc) bool { return m.FsyncSeconds != nil })
 	if measured {
 		heading = append(heading, "FSYNC")
 	}

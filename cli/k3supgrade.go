@@ -35,12 +35,12 @@ v1.36.2+k3s1 or later. --back allows an earlier release of the same minor versio
 			if len(args) == 1 {
 				op.K3SVersion = args[0]
 			}
-			return execute(cmd.Context(), env, operationRequest(op, o), o)
+			return executeRequest(cmd.Context(), env, operationRequest(op, o), o)
 		},
 	}
 
-	applyFlags(cmd, &o)
+	addApplyFlags(cmd, &o)
 	cmd.Flags().BoolVar(&op.Back, "back", false, "allow an earlier release of the same minor version")
-	takeOverFlag(cmd, &o.takeOver)
+	addTakeOverFlag(cmd, &o.takeOver)
 	return cmd
 }

@@ -64,7 +64,7 @@ If another cluster had that name, a copy of the old file is kept beside it.`,
 				return mergeKubeconfig(env.Terminal, resp.GetKubeconfig(), status)
 			}
 
-			defer sayExpiry(env.Terminal, env.ErrOut, resp.GetKubeconfig())
+			defer showCertExpiry(env.Terminal, env.ErrOut, resp.GetKubeconfig())
 			if env.Format == "json" {
 				v, err := readKubeconfig(resp.GetKubeconfig())
 				if err != nil {
@@ -153,14 +153,14 @@ func mergeKubeconfig(term *terminal.Terminal, text []byte, status *controllerv1.
 	if server := serverLine.FindSubmatch(text); server != nil {
 		term.Println(term.Wrap(serverText(string(server[1]), status), 0))
 	}
-	sayExpiry(term, term.Out, text)
+	showCertExpiry(term, term.Out, text)
 	return nil
 }
 
-// sayExpiry says when the certificate in a kubeconfig expires. That is a year after k3s issued it, however late it is fetched.
-func sayExpiry(term *terminal.Terminal, to io.Writer, kubeconfig []byte) {
+// showCertExpiry says when the certificate in a kubeconfig expires. That is a year after k3s issued it, however late it is fetched.
+func showCertExpiry(term *terminal.Terminal, to io.Writer, kubeconfig []byte) {
 	config, _ := readKubeconfig(kubeconfig)
-	encoded, _ := entryOf(config, "user", "")["client-certificate-data"].(string)
+	encoded, _ := kubeconfigEntry(config, "user", "")["client-certificate-data"].(string)
 	certificate, _ := base64.StdEncoding.DecodeString(encoded)
 	end := k3s.EarliestExpiry(certificate)
 	if end.IsZero() {
@@ -186,9 +186,9 @@ func serverText(server string, status *controllerv1.StatusResponse) string {
 	return "The context uses " + server + "."
 }
 
-// entryOf returns a kubeconfig's cluster, user or context with that name, or nil. An empty name selects the first
+// kubeconfigEntry returns a kubeconfig's cluster, user or context with that name, or nil. An empty name selects the first
 // entry.
-func entryOf(config map[string]any, kind, name string) map[string]any {
+func kubeconfigEntry(config map[string]any, kind, name string) map[string]any {
 	entries, _ := config[kind+"s"].([]any)
 	for _, e := range entries {
 		if entry, _ := e.(map[string]any); name == "" || entry["name"] == name {
@@ -203,10 +203,10 @@ func entryOf(config map[string]any, kind, name string) map[string]any {
 // the only copy of that cluster's credentials.
 func namesAnotherCluster(config, ours map[string]any, name string) bool {
 	const ca = "certificate-authority-data"
-	if cluster := entryOf(config, "cluster", name); cluster != nil {
-		return !reflect.DeepEqual(cluster[ca], entryOf(ours, "cluster", "")[ca])
+	if cluster := kubeconfigEntry(config, "cluster", name); cluster != nil {
+		return !reflect.DeepEqual(cluster[ca], kubeconfigEntry(ours, "cluster", "")[ca])
 	}
-	return entryOf(config, "user", name) != nil || entryOf(config, "context", name) != nil
+	return kubeconfigEntry(config, "user", name) != nil || kubeconfigEntry(config, "context", name) != nil
 }
 
 // mergeContext adds the cluster, user and context of one kubeconfig to another, under one name. It replaces
@@ -214,7 +214,7 @@ func namesAnotherCluster(config, ours map[string]any, name string) bool {
 func mergeContext(into, from map[string]any, name string) error {
 	for _, inner := range []string{"cluster", "user", "context"} {
 		list := inner + "s"
-		value := entryOf(from, inner, "")
+		value := kubeconfigEntry(from, inner, "")
 		if value == nil {
 			return fmt.Errorf("the cluster's kubeconfig has no %s", list)
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // The cluster becomes a context of the person's own kubeconfig, once, and the others stay.
-func TestAKubeconfigIsMerged(t *testing.T) {
+func TestKubeconfigIsMerged(t *testing.T) {
 	r := newRig(t)
 	file := filepath.Join(t.TempDir(), "kube", "config")
 	t.Setenv("KUBECONFIG", file)
@@ -42,7 +42,7 @@ func TestAKubeconfigIsMerged(t *testing.T) {
 }
 
 // Many people already have a context named homelab, and a kubeconfig that is a link into their dotfiles.
-func TestAMergeKeepsTheCredentialsOfAnotherCluster(t *testing.T) {
+func TestMergeKeepsTheCredentialsOfAnotherCluster(t *testing.T) {
 	r := newRig(t)
 	const old = "clusters: [{name: homelab, cluster: {certificate-authority-data: b3RoZXI=}}]\n"
 	file := filepath.Join(t.TempDir(), "dotfile")
@@ -64,7 +64,7 @@ func TestAMergeKeepsTheCredentialsOfAnotherCluster(t *testing.T) {
 }
 
 // What people type first works, or names what does.
-func TestWhatPeopleTypeFirst(t *testing.T) {
+func TestCommonFirstGuessesWorkOrGetSuggestions(t *testing.T) {
 	r := newRig(t)
 	for line, want := range map[string]string{
 		"get nodes": "did you mean guests?", "nodes": "did you mean k3s?", "logs k3s-1": "did you mean hlctl guests logs or hlctl k3s logs?",
@@ -80,7 +80,7 @@ func TestWhatPeopleTypeFirst(t *testing.T) {
 
 // With an endpoint in the Spec, another kubeconfig would have the same address.
 func TestOnlyAKubeconfigOfOneServerIsWorthRepeating(t *testing.T) {
-	status := well()
+	status := healthyStatus()
 	node := status.GetCluster().GetNodes()[0]
 	node.Name = "k3s-1"
 	node.Address = "192.0.2.21"

@@ -104,8 +104,8 @@ func (s *screen) String() string {
 	return strings.TrimRight(b.String(), "\n") + "\n"
 }
 
-// until waits until the screen shows the text that often.
-func (s *screen) until(t *testing.T, what string, times int) {
+// waitForText waits until the screen shows the text that often.
+func (s *screen) waitForText(t *testing.T, what string, times int) {
 	t.Helper()
 	if !eventually(func() bool { return strings.Count(s.String(), what) >= times }) {
 		t.Fatalf("%q does not come:\n%s", what, s)
@@ -212,20 +212,20 @@ k3s-5  on pve5
 Do it? [y/N] y
 `
 
-func TestLivePicture(t *testing.T) {
+func TestLiveView(t *testing.T) {
 	t.Setenv("NO_COLOR", "")
 	r := newRig(t)
 	scenes["fresh"](r.Fake)
-	r.Planned.Notes = append(r.Planned.Notes, silentNote("k3s-5", "pve5"))
+	r.Planned.Notes = append(r.Planned.Notes, unreachableNote("k3s-5", "pve5"))
 	done := homelabv1.EventKind_EVENT_KIND_STEP_DONE
 	release := r.pauseAt(done, "fetch/pve1/noble", "boot/pve1/k3s-1", "join/pve1/k3s-2")
 	term := r.onTerminal(t.Context(), 60, 80, "apply")
-	term.until(t, "[y/N]", 1)
+	term.waitForText(t, "[y/N]", 1)
 	if _, err := term.keys.WriteString("y\n"); err != nil {
 		t.Fatal(err)
 	}
 
-	term.until(t, "fetching   48 MiB", 2)
+	term.waitForText(t, "fetching   48 MiB", 2)
 	r.Clock.Add(3 * time.Second)
 	term.same(t, "while images are fetched", livePlan+`noble  pve1  fetching   48 MiB of 96 MiB, 16 MiB/s, 0:03 left, from pve2   0:03
 noble  pve2  fetching   48 MiB of 96 MiB, 16 MiB/s, 0:03 left, from pve2   0:03
@@ -237,7 +237,7 @@ k3s-5  pve5  skipped    host silent since 13:58 (4 min)
 `)
 
 	release()
-	term.until(t, "cloud-init running", 3)
+	term.waitForText(t, "cloud-init running", 3)
 	r.Clock.Add(12 * time.Second)
 	term.same(t, "while guests boot", livePlan+`k3s-1  pve1  booting    guest agent answers, cloud-init running 0:12 / max 1:02
 k3s-2  pve1  booting    guest agent answers, cloud-init running 0:12 / max 1:02
@@ -247,7 +247,7 @@ k3s-5  pve5  skipped    host silent since 13:58 (4 min)
 `)
 
 	release()
-	term.until(t, "promoted", 1)
+	term.waitForText(t, "promoted", 1)
 	r.Clock.Add(9 * time.Second)
 	term.same(t, "while one joins", livePlan+`k3s-1  pve1  created, new cluster                                          0:50
 k3s-2  pve1  joining    waiting to be promoted from learner     0:09 / max 0:44
@@ -272,13 +272,13 @@ k3s-5        skipped                      host silent since 13:58 (4 min)
 	}
 }
 
-func TestLivePictureOnASmallScreenWithoutColour(t *testing.T) {
+func TestLiveViewOnASmallScreenWithoutColour(t *testing.T) {
 	t.Setenv("NO_COLOR", "1")
 	r := newRig(t)
 	scenes["fresh"](r.Fake)
 	release := r.pauseAt(homelabv1.EventKind_EVENT_KIND_STEP_DONE, "boot/pve1/k3s-1")
 	term := r.onTerminal(t.Context(), 4, 60, "apply", "--yes")
-	term.until(t, "-- 8 of 14 steps, 0:00, 1 more guest", 1)
+	term.waitForText(t, "-- 8 of 14 steps, 0:00, 1 more guest", 1)
 	for line := range strings.Lines(term.String()) {
 		if n := len([]rune(line)); n > 61 {
 			t.Errorf("%d columns: %s", n, line)
@@ -296,7 +296,7 @@ func TestLivePictureOnASmallScreenWithoutColour(t *testing.T) {
 	}
 }
 
-func TestLivePictureIsNotShownWhereNothingIsToDo(t *testing.T) {
+func TestLiveViewIsNotShownWithNothingToDo(t *testing.T) {
 	r := newRig(t)
 	scenes["healthy"](r.Fake)
 	term := r.onTerminal(t.Context(), 24, 80, "apply")
@@ -309,13 +309,13 @@ func TestLivePictureIsNotShownWhereNothingIsToDo(t *testing.T) {
 	}
 }
 
-func TestCtrlCLeavesNoPictureBehind(t *testing.T) {
+func TestCtrlCClearsTheLiveView(t *testing.T) {
 	r := newRig(t)
 	scenes["partial"](r.Fake)
 	r.pauseAt(homelabv1.EventKind_EVENT_KIND_STEP_DONE, "boot/pve4/k3s-4")
 	ctx, cancel := context.WithCancel(t.Context())
 	term := r.onTerminal(ctx, 24, 80, "apply", "--yes")
-	term.until(t, "cloud-init running", 1)
+	term.waitForText(t, "cloud-init running", 1)
 	cancel()
 	if code := <-term.done; code != exit.Failed {
 		t.Errorf("exit %d", code)
@@ -333,13 +333,13 @@ error: interrupted: no new steps will start
 `)
 }
 
-func TestLivePictureOfARecreationByName(t *testing.T) {
+func TestLiveViewOfARecreationByName(t *testing.T) {
 	t.Setenv("NO_COLOR", "1")
 	r := newRig(t)
 	scenes["by name"](r.Fake)
 	release := r.pauseAt(homelabv1.EventKind_EVENT_KIND_STEP_DONE, "destroy/pve2/k3s-2", "join/pve2/k3s-2")
 	term := r.onTerminal(t.Context(), 60, 80, "guests", "recreate", "k3s-2")
-	term.until(t, "to destroy it:", 1)
+	term.waitForText(t, "to destroy it:", 1)
 	if _, err := term.keys.WriteString("k3s-2\n"); err != nil {
 		t.Fatal(err)
 	}
@@ -359,14 +359,14 @@ k3s-5  on pve5
 1 to recreate, 3 unchanged, 1 skipped.
 Do it? Type k3s-2 to destroy it: k3s-2
 `
-	term.until(t, "destroying", 1)
+	term.waitForText(t, "destroying", 1)
 	term.same(t, "while it is destroyed", shown+`k3s-2  pve2  destroying                                                    0:00
 k3s-5  pve5  skipped    host silent since 13:58 (4 min)
 -- 5 of 10 steps, 0:00
 `)
 
 	release()
-	term.until(t, "promoted", 1)
+	term.waitForText(t, "promoted", 1)
 	term.same(t, "while it joins", shown+`k3s-2  pve2  joining    waiting to be promoted from learner     0:00 / max 0:44
 k3s-5  pve5  skipped    host silent since 13:58 (4 min)
 -- 9 of 10 steps, 0:00
@@ -383,7 +383,7 @@ Partial: run the command again when pve5 is back.
 `)
 }
 
-func TestLivePictureWhileWaitingForAnUnhealthyGuest(t *testing.T) {
+func TestLiveViewWhileWaitingForAnUnhealthyGuest(t *testing.T) {
 	t.Setenv("NO_COLOR", "1")
 	r := newRig(t)
 	scenes["ripens"](r.Fake)
@@ -398,7 +398,7 @@ func TestLivePictureWhileWaitingForAnUnhealthyGuest(t *testing.T) {
 	}
 
 	term := r.onTerminal(t.Context(), 60, 80, "apply")
-	term.until(t, "-- waiting", 1)
+	term.waitForText(t, "-- waiting", 1)
 	r.Clock.Add(70 * time.Second)
 	term.same(t, "while it waits", `
 k3s-2  pve2  waiting    until 14:05: guest agent and SSH silent since 14:00 ...
@@ -406,7 +406,7 @@ k3s-2  pve2  waiting    until 14:05: guest agent and SSH silent since 14:00 ...
 `)
 
 	close(gate)
-	term.until(t, "[y/N]", 1)
+	term.waitForText(t, "[y/N]", 1)
 	if _, err := term.keys.WriteString("n\n"); err != nil {
 		t.Fatal(err)
 	}
@@ -418,9 +418,9 @@ k3s-2  pve2  waiting    until 14:05: guest agent and SSH silent since 14:00 ...
 	}
 }
 
-// TestATerminalWithoutASizeGetsLines, as a serial line is: nothing of a picture would be
+// TestTerminalWithoutASizeGetsLines, as a serial line is: nothing of a picture would be
 // seen there, for as long as the run takes.
-func TestATerminalWithoutASizeGetsLines(t *testing.T) {
+func TestTerminalWithoutASizeGetsLines(t *testing.T) {
 	t.Setenv("TERM", "xterm")
 	for size, picture := range map[pty.Winsize]bool{{}: false, {Cols: 80}: false, {Cols: 80, Rows: 24}: true} {
 		keys, tty, err := pty.Open()

@@ -40,7 +40,7 @@ func (e *execution) chainClusterRuns(ctx context.Context, apply *request, o appl
 	if err := e.confirmAndRun(ctx); err != nil {
 		return err
 	}
-	showHeading(e.env.Terminal, "\nPhase 2 of 2: "+e.options.secondPart)
+	showPhaseHeading(e.env.Terminal, "\nPhase 2 of 2: "+e.options.secondPart)
 	next, err := newExecution(ctx, e.env, apply, o)
 	if err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-func TestARestoreConfirmsNothingOutsideTheCluster(t *testing.T) {
+func TestRestoreConfirmsNothingOutsideTheCluster(t *testing.T) {
 	steps := []*homelabv1.Step{
 		{Action: homelabv1.Action_ACTION_FETCH}, {Action: homelabv1.Action_ACTION_CREATE, Guest: "k3s-1"},
 		{Action: homelabv1.Action_ACTION_RESTORE, Guest: "k3s-1"}, {Action: homelabv1.Action_ACTION_JOIN, Guest: "k3s-2"},
@@ -27,11 +27,11 @@ func TestARestoreConfirmsNothingOutsideTheCluster(t *testing.T) {
 	}
 }
 
-func TestTheSameCommandGoesOnAfterAnInterruptedRecreationIsFinished(t *testing.T) {
+func TestCommandContinuesAfterFinishingAnInterruptedRecreation(t *testing.T) {
 	for cause, plans := range map[homelabv1.Cause]int{homelabv1.Cause_CAUSE_OTHER: 1, homelabv1.Cause_CAUSE_ANOTHER_FIRST: 2} {
 		t.Run(cause.String(), func(t *testing.T) {
 			r := newRig(t)
-			r.Planned = stopped()
+			r.Planned = stopPlan()
 			later := note(homelabv1.NoteKind_NOTE_KIND_INFO, "k3s-3", "pve3", "its turn comes after k3s-2")
 			later.Cause = cause
 			r.Planned.Notes = append(r.Planned.Notes, later)
@@ -43,9 +43,9 @@ func TestTheSameCommandGoesOnAfterAnInterruptedRecreationIsFinished(t *testing.T
 	}
 }
 
-func TestHlctlAsksAnOldControllerForEachPartOfARestore(t *testing.T) {
+func TestHlctlAsksAnOldControllerForEachPhaseOfARestore(t *testing.T) {
 	r := newRig(t)
-	r.Planned = forgetting()
+	r.Planned = forgetPlan()
 	clitest.Wants(t, r.Run("k3s", "restore", "before", "--yes", "--confirm", "homelab"), 0, "Phase 1 of 2", "Phase 2 of 2")
 
 	if len(r.Kept) != 2 {
@@ -64,12 +64,12 @@ func TestHlctlAsksAnOldControllerForEachPartOfARestore(t *testing.T) {
 
 func TestHlctlAsksAnOldControllerForTheChangesAfterARename(t *testing.T) {
 	r := newRig(t)
-	r.Planned = renaming()
+	r.Planned = renamePlan()
 	r.Hold = func(_ context.Context, part *controllerv1.ApplyResponse) {
 		if part.GetSummary() != nil {
 			r.Mu.Lock()
 			defer r.Mu.Unlock()
-			r.Planned = stopped()
+			r.Planned = stopPlan()
 		}
 	}
 	clitest.Wants(t, r.Run("apply", "--yes"), 0, "1 to rename", "1 to stop")

@@ -63,7 +63,7 @@ func operationCommand(env *command.Env, kind controllerv1.OperationKind, text op
 				return err
 			}
 
-			err := execute(cmd.Context(), env, q, o)
+			err := executeRequest(cmd.Context(), env, q, o)
 			if kind == controllerv1.OperationKind_OPERATION_KIND_DELETE && env.Format == "table" && exit.Code(err) != exit.Failed {
 				_ = showRestOfPool(cmd.Context(), env, op.GetGuest()) // the deletion does not depend on this advice
 			}
@@ -71,12 +71,12 @@ func operationCommand(env *command.Env, kind controllerv1.OperationKind, text op
 		},
 	}
 
-	applyFlags(cmd, &o)
+	addApplyFlags(cmd, &o)
 	if slices.Contains(confirmedByName, kind) {
 		cmd.Flags().StringVar(&o.confirm, "confirm", "", "the same as --destroy NAME")
 	}
 	if slices.Contains(needEmptyNode, kind) {
-		budgetsFlag(cmd, &o.ignoreBudgets)
+		addIgnoreBudgetsFlag(cmd, &o.ignoreBudgets)
 	}
 
 	switch kind {

@@ -21,8 +21,8 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// planned is what the controller was asked last to plan.
-func (r *rig) planned() *controllerv1.PlanRequest {
+// lastPlanRequest is what the controller was asked last to plan.
+func (r *rig) lastPlanRequest() *controllerv1.PlanRequest {
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
 	if len(r.Asked) == 0 {
@@ -55,7 +55,7 @@ func TestOperationsAskForWhatTheyAreNamedAfter(t *testing.T) {
 	} {
 		t.Run(command, func(t *testing.T) {
 			r := newRig(t)
-			r.Planned = stopped()
+			r.Planned = stopPlan()
 			r.Hold = func(context.Context, *controllerv1.ApplyResponse) {
 				t.Error("it was carried out without being confirmed")
 			}
@@ -64,7 +64,7 @@ func TestOperationsAskForWhatTheyAreNamedAfter(t *testing.T) {
 
 			r.Hold = nil
 			clitest.Wants(t, r.Run(append(strings.Fields(command), "--yes", "--destroy", "a,b")...), 0, "1 done")
-			got := r.planned()
+			got := r.lastPlanRequest()
 			if diff := cmp.Diff(want, got.GetOperation(), protocmp.Transform()); diff != "" {
 				t.Errorf("-want +got:\n%s", diff)
 			}
@@ -78,25 +78,25 @@ func TestOperationsAskForWhatTheyAreNamedAfter(t *testing.T) {
 	}
 }
 
-func TestAHostIsDrainedAsAskedFor(t *testing.T) {
+func TestHostIsDrainedAsRequested(t *testing.T) {
 	for command, want := range map[string]*controllerv1.Operation{
 		"hosts drain pve2 --yes --migrate --without-quorum": {Kind: controllerv1.OperationKind_OPERATION_KIND_DRAIN, Host: "pve2", Migrate: true, WithoutQuorum: true},
 		"hosts undrain pve2 --yes":                          {Kind: controllerv1.OperationKind_OPERATION_KIND_UNDRAIN, Host: "pve2"},
 	} {
 		t.Run(command, func(t *testing.T) {
 			r := newRig(t)
-			r.Planned = stopped()
+			r.Planned = stopPlan()
 			clitest.Wants(t, r.Run(strings.Fields(command)...), 0, "1 done")
-			if diff := cmp.Diff(want, r.planned().GetOperation(), protocmp.Transform()); diff != "" {
+			if diff := cmp.Diff(want, r.lastPlanRequest().GetOperation(), protocmp.Transform()); diff != "" {
 				t.Errorf("%s: -want +got:\n%s", command, diff)
 			}
 		})
 	}
 }
 
-func TestADrainSaysThatItsHostHasTheOnlyController(t *testing.T) {
+func TestDrainSaysThatItsHostHasTheOnlyController(t *testing.T) {
 	r := newRig(t)
-	r.Planned, r.Fleet = stopped(), fleet()
+	r.Planned, r.Fleet = stopPlan(), mixedStatus()
 	const text = "Your only controller runs on pve2"
 	if done := r.Run("hosts", "drain", "pve2", "--yes"); strings.Contains(done.Out, text) {
 		t.Errorf("it runs elsewhere:\n%s", done.Out)
@@ -105,22 +105,22 @@ func TestADrainSaysThatItsHostHasTheOnlyController(t *testing.T) {
 	clitest.Wants(t, r.Run("hosts", "drain", "pve2", "--yes"), 0, text)
 }
 
-// TestAnOldDiskIsShownWithWhatItCosts in the plan that keeps it, in status, and when it comes back.
-func TestAnOldDiskIsShownWithWhatItCosts(t *testing.T) {
+// TestRetainedDiskIsShownWithItsCost in the plan that keeps it, in status, and when it comes back.
+func TestRetainedDiskIsShownWithItsCost(t *testing.T) {
 	r := newRig(t)
 	kept := &homelabv1.KeptDisk{
 		Guest: "web", Host: "pve1", Vmid: 250, Slot: "scsi0", Storage: "local-lvm", SizeBytes: 20 << 30,
 		Until: timestamppb.New(time.Date(2026, 11, 29, 12, 0, 0, 0, time.UTC)),
 	}
 	keeps := func(s *homelabv1.Step) *homelabv1.Step { s.Kept = kept; return s }
-	r.Planned = named("recreate", step("stop/pve1/web", "asked for by name"), keeps(step("destroy/pve1/web", "", "stop/pve1/web")), step("create/pve1/web", "", "destroy/pve1/web"))
+	r.Planned = namedPlan("recreate", step("stop/pve1/web", "asked for by name"), keeps(step("destroy/pve1/web", "", "stop/pve1/web")), step("create/pve1/web", "", "destroy/pve1/web"))
 	clitest.Wants(t, r.Run("guests", "recreate", "web"), 1, "the old system disk is retained until 2026-11-29", "retain the system disk in VM 250 (20 GiB on local-lvm), destroy VM 201")
-	r.Planned = named("delete", step("stop/pve1/web", "asked for by name"), keeps(step("destroy/pve1/web", "", "stop/pve1/web")))
+	r.Planned = namedPlan("delete", step("stop/pve1/web", "asked for by name"), keeps(step("destroy/pve1/web", "", "stop/pve1/web")))
 	clitest.Wants(t, r.Run("guests", "delete", "web"), 1, "destroys VM 201; its system disk is retained until 2026-11-29")
-	r.Planned = named("undo", step("stop/pve1/web", "its system disk is exchanged"), keeps(step("detach/pve1/web", "", "stop/pve1/web")),
+	r.Planned = namedPlan("undo", step("stop/pve1/web", "its system disk is exchanged"), keeps(step("detach/pve1/web", "", "stop/pve1/web")),
 		keeps(step("attach/pve1/web", "its system disk of generation 1 comes back", "detach/pve1/web")), step("start/pve1/web", "", "attach/pve1/web"))
 	clitest.Wants(t, r.Run("guests", "undo", "web"), 1, "undo        its system disk of generation 1 comes back", "retain the current system disk in VM 250", "restore\n", "the old system disk from VM 250", "1 guest to roll back to the old system disk.")
-	r.Planned = named("free", keeps(step("free/pve1/web/250", "its old system disk was kept until 2026-11-29")))
+	r.Planned = namedPlan("free", keeps(step("free/pve1/web/250", "its old system disk was kept until 2026-11-29")))
 	clitest.Wants(t, r.Run("apply"), 1, "free        its old system disk was kept until 2026-11-29", "destroys VM 201")
 	r.Fleet.Kept = []*homelabv1.KeptDisk{kept}
 	clitest.Wants(t, r.Run("status"), 0, "2026-11-29  hlctl help guests undo")
@@ -136,7 +136,7 @@ func TestApplyAndPlanTellWhoIsConfirmedByName(t *testing.T) {
 	scenes["by name"](r.Fake)
 	for _, command := range []string{"plan", "apply"} {
 		r.Run(command, "--destroy", "k3s-2")
-		got := r.planned()
+		got := r.lastPlanRequest()
 		if want := []string{"k3s-2"}; !cmp.Equal(got.GetDestroy(), want) {
 			t.Errorf("%s confirmed %q, want %q", command, got.GetDestroy(), want)
 		}
@@ -169,7 +169,7 @@ func TestApplyIsNotSentWithoutTheConfirmedName(t *testing.T) {
 func TestNamesAreAskedAgainForAnotherPlan(t *testing.T) {
 	r := newRig(t)
 	scenes["by name"](r.Fake)
-	other := byName(recreation())
+	other := planConfirmedByName(recreationPlan())
 	other.Digest = "another"
 	r.Drifts = []*homelabv1.Plan{other}
 	got := r.RunWith(t.Context(), strings.NewReader("k3s-2\n\n"), func(a *command.Env) { a.InIsTerm = true }, "apply")
@@ -178,9 +178,9 @@ func TestNamesAreAskedAgainForAnotherPlan(t *testing.T) {
 
 func TestYesPlansAgainOnce(t *testing.T) {
 	r := newRig(t)
-	one := recreation()
-	two := recreation()
-	three := recreation()
+	one := recreationPlan()
+	two := recreationPlan()
+	three := recreationPlan()
 	two.Digest = "second"
 	three.Digest = "third"
 	r.Planned = one
@@ -189,10 +189,10 @@ func TestYesPlansAgainOnce(t *testing.T) {
 	r.Planned = one
 	r.Drifts = []*homelabv1.Plan{two, three}
 	clitest.Wants(t, r.Run("apply", "--yes"), 1, "the plan kept changing")
-	r.Planned = ripening()
+	r.Planned = recentlyUnreachablePlan()
 	r.Drifts = []*homelabv1.Plan{two, three}
 	clitest.Wants(t, r.Run("apply", "--yes"), 3, "The wait is over, and this is the updated plan", "Something changed since the plan was made", "recreated and joined")
-	r.Planned = ripening()
+	r.Planned = recentlyUnreachablePlan()
 	r.Drifts = []*homelabv1.Plan{two, three, one}
 	clitest.Wants(t, r.Run("apply", "--yes"), 1, "the plan kept changing")
 }
@@ -200,7 +200,7 @@ func TestYesPlansAgainOnce(t *testing.T) {
 // A controller that begins what was not confirmed is left before it is shown.
 func TestRunThatDestroysMoreIsLeft(t *testing.T) {
 	r := newRig(t)
-	r.Planned, r.Drifts, r.Rash = partial(), []*homelabv1.Plan{recreation()}, true
+	r.Planned, r.Drifts, r.Rash = oneHostOffPlan(), []*homelabv1.Plan{recreationPlan()}, true
 	left := make(chan struct{})
 	r.Hold = func(ctx context.Context, part *controllerv1.ApplyResponse) {
 		switch {
@@ -226,7 +226,7 @@ func TestDestroysMore(t *testing.T) {
 		for _, volid := range volids {
 			s.Loss.Volumes = append(s.Loss.Volumes, &homelabv1.Volume{Volid: volid})
 		}
-		return named("", s)
+		return namedPlan("", s)
 	}
 
 	forget := destroy("pve1", "gone", 0)
@@ -240,22 +240,22 @@ func TestDestroysMore(t *testing.T) {
 		shown, now *homelabv1.Plan
 		want       string
 	}{
-		"nothing":                 {named(""), named(""), ""},
-		"the same":                {named("", destroy("pve1", "a", 201)), named("", destroy("pve1", "a", 201)), ""},
-		"less":                    {named("", destroy("pve1", "a", 201)), named(""), ""},
-		"the rest of the same VM": {named("", destroy("pve1", "a", 201)), named("", undo), ""},
+		"nothing":                 {namedPlan(""), namedPlan(""), ""},
+		"the same":                {namedPlan("", destroy("pve1", "a", 201)), namedPlan("", destroy("pve1", "a", 201)), ""},
+		"less":                    {namedPlan("", destroy("pve1", "a", 201)), namedPlan(""), ""},
+		"the rest of the same VM": {namedPlan("", destroy("pve1", "a", 201)), namedPlan("", undo), ""},
 		"one more volume":         {withVolumes("tank:vm-201-disk-0"), withVolumes("tank:vm-201-disk-0", "tank:vm-201-disk-1"), "a"},
-		"one more":                {named("", destroy("pve1", "a", 201)), named("", destroy("pve1", "a", 201), destroy("pve1", "b", 202)), "b"},
-		"another instead":         {named("", destroy("pve1", "a", 201)), named("", destroy("pve1", "b", 202)), "b"},
-		"another VM of the guest": {named("", destroy("pve1", "a", 201)), named("", destroy("pve1", "a", 301)), "a"},
-		"on another host":         {named("", destroy("pve1", "a", 201)), named("", destroy("pve2", "a", 201)), "a"},
-		"any step that destroys":  {named(""), named("", flagged), "b"},
-		"what a wait announced":   {waiting, named("", destroy("pve1", "a", 201)), ""},
-		"what no wait announced":  {waiting, named("", destroy("pve1", "a", 201), destroy("pve1", "b", 202)), "b"},
-		"what is only forgotten":  {named(""), named("", forget), ""},
-		"what somebody works on":  {&homelabv1.Plan{Notes: []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_BUSY, "a", "pve1", "in flight")}}, named("", destroy("pve1", "a", 201)), ""},
-		"what is only skipped":    {&homelabv1.Plan{Notes: []*homelabv1.Note{silentNote("a", "pve1")}}, named("", destroy("pve1", "a", 201)), "a"},
-		"two":                     {named(""), named("", destroy("pve1", "b", 202), destroy("pve1", "a", 201)), "a and b"},
+		"one more":                {namedPlan("", destroy("pve1", "a", 201)), namedPlan("", destroy("pve1", "a", 201), destroy("pve1", "b", 202)), "b"},
+		"another instead":         {namedPlan("", destroy("pve1", "a", 201)), namedPlan("", destroy("pve1", "b", 202)), "b"},
+		"another VM of the guest": {namedPlan("", destroy("pve1", "a", 201)), namedPlan("", destroy("pve1", "a", 301)), "a"},
+		"on another host":         {namedPlan("", destroy("pve1", "a", 201)), namedPlan("", destroy("pve2", "a", 201)), "a"},
+		"any step that destroys":  {namedPlan(""), namedPlan("", flagged), "b"},
+		"what a wait announced":   {waiting, namedPlan("", destroy("pve1", "a", 201)), ""},
+		"what no wait announced":  {waiting, namedPlan("", destroy("pve1", "a", 201), destroy("pve1", "b", 202)), "b"},
+		"what is only forgotten":  {namedPlan(""), namedPlan("", forget), ""},
+		"what somebody works on":  {&homelabv1.Plan{Notes: []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_BUSY, "a", "pve1", "in flight")}}, namedPlan("", destroy("pve1", "a", 201)), ""},
+		"what is only skipped":    {&homelabv1.Plan{Notes: []*homelabv1.Note{unreachableNote("a", "pve1")}}, namedPlan("", destroy("pve1", "a", 201)), "a"},
+		"two":                     {namedPlan(""), namedPlan("", destroy("pve1", "b", 202), destroy("pve1", "a", 201)), "a and b"},
 	} {
 		if got := show.DestroysMore(c.shown, c.now); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
@@ -265,18 +265,18 @@ func TestDestroysMore(t *testing.T) {
 
 func TestRestartsCanBeLeftForLater(t *testing.T) {
 	r := newRig(t)
-	r.Planned = changes()
+	r.Planned = settingsChangePlan()
 	clitest.Wants(t, r.Run("plan", "--no-restart"), 2, "hlctl apply -f homelab.yaml --no-restart")
 	clitest.Wants(t, r.Run("apply", "--yes", "--no-restart"), 0, "4 done")
-	if !r.planned().GetNoRestart() {
-		t.Errorf("planned %v, want NoRestart", r.planned())
+	if !r.lastPlanRequest().GetNoRestart() {
+		t.Errorf("planned %v, want NoRestart", r.lastPlanRequest())
 	}
 	if !r.Applied.GetNoRestart() {
 		t.Errorf("applied %v, want NoRestart", r.Applied)
 	}
 
 	clitest.Wants(t, r.Run("plan"), 0, "nothing to do")
-	if r.planned().GetNoRestart() {
+	if r.lastPlanRequest().GetNoRestart() {
 		t.Error("it is asked for without the flag")
 	}
 }
@@ -374,7 +374,7 @@ func TestStepsOfNoGuest(t *testing.T) {
 	placeholder := step("destroy/pve3/k3s-3", "it holds nothing")
 	placeholder.Vmid = 9003
 	placeholder.HolderVmid = 9003
-	r.Planned = named("holder", placeholder)
+	r.Planned = namedPlan("holder", placeholder)
 	got := r.Run("orphans", "--delete")
 	clitest.Wants(t, got, 1, "destroys the empty placeholder VM 9003")
 	if strings.Contains(got.Out, "system disk") {
@@ -387,7 +387,7 @@ func TestDeletionOfWhatIsGone(t *testing.T) {
 	r := newRig(t)
 	s := step("destroy/pve2/k3s-2", "there is no VM of it; what is remembered of it is forgotten")
 	s.Destroys = false
-	r.Planned = byName(named("gone", s))
+	r.Planned = planConfirmedByName(namedPlan("gone", s))
 	got := r.Run("guests", "delete", "k3s-2", "--yes", "--destroy", "k3s-2")
 	clitest.Wants(t, got, 0, "! delete      there is no VM of it", "k3s-2  deleted")
 	if strings.Contains(got.Out, "destroys") {
@@ -413,11 +413,11 @@ func TestApplyWithNothingToDoSaysWhatIsLeftAsItIs(t *testing.T) {
 	r.Planned.Notes = append(r.Planned.Notes, note(homelabv1.NoteKind_NOTE_KIND_INFO, "k3s-2", "pve2", drift))
 	clitest.Wants(t, r.Run("apply", "--yes"), 0, told+"All 5 guests healthy, nothing to do.")
 
-	r.Planned.Notes = append(r.Planned.Notes, silentNote("k3s-6", "pve6"))
+	r.Planned.Notes = append(r.Planned.Notes, unreachableNote("k3s-6", "pve6"))
 	clitest.Wants(t, r.Run("apply", "--yes"), 3, told+"k3s-6  skipped")
 
 	// Where there are steps the plan has said so already.
-	r.Planned = partial()
+	r.Planned = oneHostOffPlan()
 	r.Planned.Notes = append(r.Planned.Notes, note(homelabv1.NoteKind_NOTE_KIND_INFO, "k3s-2", "pve2", drift))
 	got := r.Run("apply", "--yes")
 	clitest.Wants(t, got, 3, drift)
@@ -469,7 +469,7 @@ func TestStatusShowsAPause(t *testing.T) {
 	}
 }
 
-func TestSilentAPIIsExitThree(t *testing.T) {
+func TestUnreachableAPIExitsWithThree(t *testing.T) {
 	r := newRig(t)
 	scenes["api silent"](r.Fake)
 	for _, command := range []string{"k3s status", "k3s members", "k3s status -o json"} {

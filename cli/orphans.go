@@ -20,10 +20,10 @@ import (
 
 // orphansDoc is the JSON output of hlctl orphans.
 type orphansDoc struct {
-	Orphans []orphanDoc      `json:"orphans"`
-	Holders []placeholderDoc `json:"holders"`
-	Kept    []keptDoc        `json:"kept"`
-	Unknown []unknownDoc     `json:"unknown"`
+	Orphans []orphanDoc       `json:"orphans"`
+	Holders []placeholderDoc  `json:"holders"`
+	Kept    []retainedDiskDoc `json:"kept"`
+	Unknown []unknownDoc      `json:"unknown"`
 }
 
 // orphanDoc is a volume without a VM. Ours is null if the owner is unknown.
@@ -48,7 +48,7 @@ type placeholderDoc struct {
 }
 
 func orphansJSON(resp *controllerv1.OrphansResponse) orphansDoc {
-	doc := orphansDoc{Orphans: []orphanDoc{}, Holders: []placeholderDoc{}, Kept: []keptDoc{}, Unknown: unknownJSON(resp.GetUnknown())}
+	doc := orphansDoc{Orphans: []orphanDoc{}, Holders: []placeholderDoc{}, Kept: []retainedDiskDoc{}, Unknown: unknownJSON(resp.GetUnknown())}
 	for _, o := range resp.GetOrphans() {
 		doc.Orphans = append(doc.Orphans, orphanDoc{
 			Host: o.GetHost(), Volume: o.GetVolid(), VMID: numberOrNull(o.GetVmid()), Storage: o.GetStorage(), Bytes: numberOrNull(o.GetSizeBytes()),
@@ -65,7 +65,7 @@ func orphansJSON(resp *controllerv1.OrphansResponse) orphansDoc {
 	}
 
 	for _, k := range resp.GetKept() {
-		doc.Kept = append(doc.Kept, keptJSON(k))
+		doc.Kept = append(doc.Kept, retainedDiskJSON(k))
 	}
 	return doc
 }
@@ -113,7 +113,7 @@ Exit code 0, whatever it shows. With --delete, the exit codes are those of apply
 				o.consequence = "destroy these retained disks"
 			}
 			if remove {
-				return execute(cmd.Context(), env, operationRequest(op, o), o)
+				return executeRequest(cmd.Context(), env, operationRequest(op, o), o)
 			}
 
 			resp, err := command.Ask(cmd.Context(), env, client.Controller.Orphans, &controllerv1.OrphansRequest{})
@@ -126,12 +126,12 @@ Exit code 0, whatever it shows. With --delete, the exit codes are those of apply
 
 	cmd.Flags().BoolVar(&remove, "delete", false, "delete homelab's orphaned volumes and empty placeholder VMs")
 	cmd.Flags().StringVar(&op.Host, "host", "", "the host of the VM, if several hosts have its VMID")
-	applyFlags(cmd, &o)
+	addApplyFlags(cmd, &o)
 	return cmd
 }
 
 func showOrphans(env *command.Env, resp *controllerv1.OrphansResponse) {
-	showUnknown(env.Terminal, resp.GetUnknown())
+	showUnreachableHosts(env.Terminal, resp.GetUnknown())
 	if len(resp.GetOrphans()) == 0 {
 		env.Println("There are no orphaned volumes.")
 	} else {
@@ -141,13 +141,13 @@ func showOrphans(env *command.Env, resp *controllerv1.OrphansResponse) {
 		showPlaceholders(env, resp.GetHolders())
 	}
 	if len(resp.GetKept()) > 0 {
-		showKept(env.Terminal, resp.GetKept())
+		showRetainedDisks(env.Terminal, resp.GetKept())
 	}
-	showWaysOut(env, resp)
+	showOrphanFixes(env, resp)
 }
 
-// showWaysOut names the VMs whose disks their guests need, and says how to delete the others.
-func showWaysOut(env *command.Env, resp *controllerv1.OrphansResponse) {
+// showOrphanFixes names the VMs whose disks their guests need, and says how to delete the others.
+func showOrphanFixes(env *command.Env, resp *controllerv1.OrphansResponse) {
 	needed := 0
 	keep := func(vmid int32, guest string) {
 		needed++
@@ -174,7 +174,7 @@ func showWaysOut(env *command.Env, resp *controllerv1.OrphansResponse) {
 	}
 }
 
-func showKept(term *terminal.Terminal, kept []*homelabv1.KeptDisk) {
+func showRetainedDisks(term *terminal.Terminal, kept []*homelabv1.KeptDisk) {
 	term.Println()
 	var rows [][]terminal.Cell
 	for _, k := range kept {

@@ -54,19 +54,19 @@ something cannot be done now while the rest is healthy, 1 failed.`,
 		},
 	}
 
-	specFlag(cmd, &file)
+	addSpecFlag(cmd, &file)
 	cmd.Flags().StringSliceVar(&destroy, "destroy", nil, "plan as if this guest's destruction were confirmed")
 	cmd.Flags().BoolVar(&verbose, "verbose", false, "also show routine steps, assigned values and all warnings")
-	noRestartFlag(cmd, &noRestart)
-	pruneFlag(cmd, &prune)
-	budgetsFlag(cmd, &ignoreBudgets)
-	takeOverFlag(cmd, &takeOver)
+	addNoRestartFlag(cmd, &noRestart)
+	addPruneFlag(cmd, &prune)
+	addIgnoreBudgetsFlag(cmd, &ignoreBudgets)
+	addTakeOverFlag(cmd, &takeOver)
 	return cmd
 }
 
 func runPlan(ctx context.Context, env *command.Env, q *request, verbose bool) error {
 	q.verbose = verbose
-	c, resp, err := askPlan(ctx, env, q)
+	c, resp, err := requestPlan(ctx, env, q)
 	if err != nil {
 		return err
 	}
@@ -93,22 +93,22 @@ func runPlan(ctx context.Context, env *command.Env, q *request, verbose bool) er
 
 	err = env.Print(planJSON(p), func() {
 		if words.CheckRename(p.GetSpecChange()) != nil {
-			return // apply would refuse this plan, and planExit says why
+			return // apply would refuse this plan, and planExitError says why
 		}
 
 		env.Verbose(verbose).ShowPlan(p, next.Line())
-		if flags := confirmations(p, q.destroy); len(flags) > 0 {
+		if flags := requiredConfirmFlags(p, q.destroy); len(flags) > 0 {
 			env.Println("With --yes, apply also needs:", strings.Join(flags, " "))
 		}
 	})
 	if err != nil {
 		return err
 	}
-	return planExit(p, resp.GetGuests())
+	return planExitError(p, resp.GetGuests())
 }
 
-// confirmations returns the flags that a plan needs besides --yes. The destruction of the confirmed guests needs none.
-func confirmations(p *homelabv1.Plan, confirmed []string) []string {
+// requiredConfirmFlags returns the flags that a plan needs besides --yes. The destruction of the confirmed guests needs none.
+func requiredConfirmFlags(p *homelabv1.Plan, confirmed []string) []string {
 	names := slices.Concat(p.GetByName(), p.GetNext().GetPreview().GetByName())
 	flags := listFlag("--destroy", slices.DeleteFunc(names, func(name string) bool { return slices.Contains(confirmed, name) }))
 	if change := p.GetSpecChange(); change.GetReplaces() != "" && change.GetRenames() == "" {
@@ -130,8 +130,8 @@ func hasWork(p *homelabv1.Plan) bool {
 	return len(p.GetSteps())+len(p.GetNext().GetPreview().GetSteps()) > 0 || p.GetForgetsCluster() || p.GetDrain() != nil
 }
 
-// planExit returns the exit code of hlctl plan and of --dry-run.
-func planExit(p *homelabv1.Plan, guests []*controllerv1.GuestStatus) error {
+// planExitError returns the exit code of hlctl plan and of --dry-run.
+func planExitError(p *homelabv1.Plan, guests []*controllerv1.GuestStatus) error {
 	if err := words.CheckRename(p.GetSpecChange()); err != nil {
 		return err
 	}

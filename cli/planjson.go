@@ -85,7 +85,7 @@ type stepDoc struct {
 	// Packages is what the step downloads or installs.
 	Packages *show.PackagesDoc `json:"packages,omitempty"`
 	// Kept is the old system disk that the step retains, restores or frees.
-	Kept *keptDoc `json:"kept,omitempty"`
+	Kept *retainedDiskDoc `json:"kept,omitempty"`
 	// Loss is everything that the step may destroy. Only a step that destroys a VM has it.
 	Loss *lossDoc `json:"loss,omitempty"`
 }
@@ -129,7 +129,7 @@ type noteDoc struct {
 	Host    string   `json:"host"`
 	Text    string   `json:"text"`
 	Until   *string  `json:"until"`
-	WaysOut []wayDoc `json:"waysOut"`
+	WaysOut []fixDoc `json:"waysOut"`
 }
 
 // decisionDoc is what a plan does with one guest, in the word of the screens.
@@ -186,7 +186,7 @@ func planJSON(p *homelabv1.Plan) planDoc {
 			step.Changes = append(step.Changes, changeDoc{c.GetSetting(), c.GetFrom(), c.GetTo(), human.Word(c.GetCost(), "CHANGE_COST_")})
 		}
 		if k := s.GetKept(); k != nil {
-			kept := keptJSON(k)
+			kept := retainedDiskJSON(k)
 			step.Kept = &kept
 		}
 		if s.GetDestroys() && s.GetLoss() != nil {
@@ -197,7 +197,7 @@ func planJSON(p *homelabv1.Plan) planDoc {
 
 	for _, n := range p.GetNotes() {
 		doc.Notes = append(doc.Notes, noteDoc{
-			human.Word(n.GetKind(), "NOTE_KIND_"), n.GetGuest(), n.GetHost(), n.GetText(), terminal.TimestampOrNull(n.GetUntil()), waysJSON(remediation.Of(n.GetWaysOut())),
+			human.Word(n.GetKind(), "NOTE_KIND_"), n.GetGuest(), n.GetHost(), n.GetText(), terminal.TimestampOrNull(n.GetUntil()), fixesJSON(remediation.Of(n.GetWaysOut())),
 		})
 	}
 	effects := words.Of(p)

@@ -23,7 +23,7 @@ type problemDoc struct {
 	CommandHost string `json:"commandHost"`
 	// Spec is set for a problem of one of several Specs.
 	Spec    string   `json:"spec,omitempty"`
-	WaysOut []wayDoc `json:"waysOut"`
+	WaysOut []fixDoc `json:"waysOut"`
 }
 
 func problemsJSON(list problem.List) []problemDoc {
@@ -33,7 +33,7 @@ func problemsJSON(list problem.List) []problemDoc {
 		doc := problemDoc{
 			ID: p.ID(), Kind: p.Kind, SubjectType: p.Subject.Type, Subject: p.Subject.Name, Severity: p.Severity.String(),
 			Since: terminal.TimeOrNull(p.Since), Intended: p.Intended, Text: p.Text(), Command: first.Line(), CommandHost: first.Host, Spec: p.Spec,
-			WaysOut: waysJSON(p.Ways()),
+			WaysOut: fixesJSON(p.Ways()),
 		}
 		if p.Cause != "" {
 			doc.Cause = &p.Cause
@@ -46,12 +46,12 @@ func problemsJSON(list problem.List) []problemDoc {
 // showProblems prints each root with the problems below it, and the fix.
 func showProblems(term *terminal.Terminal, list problem.List) {
 	for _, e := range list.Entries() {
-		showEntry(term, e, "")
+		showProblemEntry(term, e, "")
 	}
 }
 
-// showEntry prints one entry, after a label that may be empty.
-func showEntry(term *terminal.Terminal, e problem.Entry, label string) {
+// showProblemEntry prints one entry, after a label that may be empty.
+func showProblemEntry(term *terminal.Terminal, e problem.Entry, label string) {
 	indent := 2 + len(label)
 	line := func(more int, text string) {
 		term.Printf("%*s%s\n", indent+more, "", term.Wrap(text, indent+more))
@@ -83,15 +83,15 @@ func showEntry(term *terminal.Terminal, e problem.Entry, label string) {
 	}
 }
 
-// showUnknown prints the hosts that could not be asked.
-func showUnknown(term *terminal.Terminal, notes []*homelabv1.Note) {
+// showUnreachableHosts prints the hosts that could not be asked.
+func showUnreachableHosts(term *terminal.Terminal, notes []*homelabv1.Note) {
 	for _, n := range notes {
 		term.Printf("%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(n.GetHost()+" did not respond: "+n.GetText(), 2))
 	}
 }
 
-// bracketed returns " (text)", or "" for an empty text.
-func bracketed(text string) string {
+// parenthesize returns " (text)", or "" for an empty text.
+func parenthesize(text string) string {
 	if text == "" {
 		return ""
 	}

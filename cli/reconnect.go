@@ -20,9 +20,9 @@ import (
 // The reboot of the controller's own host cuts hlctl off. It then waits, and shows the rest of the goal from the records of its runs.
 
 const (
-	// controllerReturn is how long hlctl waits for a controller that went down, and then for the goal to go on.
-	controllerReturn = 30 * time.Minute
-	reconnectPoll    = time.Second
+	// controllerReturnTimeout is how long hlctl waits for a controller that went down, and then for the goal to go on.
+	controllerReturnTimeout = 30 * time.Minute
+	reconnectPoll           = time.Second
 	// latestRuns is more than a goal has between two questions.
 	latestRuns = 50
 	// interruptedRun is the state of a run that the controller repeats.
@@ -34,7 +34,7 @@ var errGoalEnded = errors.New("the controller is back, but is not continuing the
 // reconnect shows the runs of a goal that out has not seen, and returns the exit code.
 func (e *execution) reconnect(ctx context.Context, goalID string, out *runOutput) error {
 	fmt.Fprintln(e.env.ErrOut, "The controller is down, probably because its host is rebooting. Waiting for it.")
-	for until := e.env.Now().Add(controllerReturn); e.env.Now().Before(until) && sleep.For(ctx, reconnectPoll); {
+	for until := e.env.Now().Add(controllerReturnTimeout); e.env.Now().Before(until) && sleep.For(ctx, reconnectPoll); {
 		c, err := e.env.Connect(ctx)
 		if err != nil {
 			continue
@@ -50,9 +50,9 @@ func (e *execution) reconnect(ctx context.Context, goalID string, out *runOutput
 		}
 
 		out.run = record.GetRun()
-		until = e.env.Now().Add(controllerReturn)
+		until = e.env.Now().Add(controllerReturnTimeout)
 		if record.GetNextRun() == 0 && record.GetState() != interruptedRun {
-			return show.ApplyExit(out.decisive())
+			return show.ApplyExit(out.summaryForExitCode())
 		}
 	}
 
@@ -93,21 +93,21 @@ func (e *execution) showRun(ctx context.Context, c *client.Controller, run int64
 	}
 
 	out.followRecord()
-	defer out.cutOff()
+	defer out.abortPhase()
 	for {
 		resp, err := stream.Recv()
-		e.remarks.carryInto(resp.GetRecord().GetSummary())
+		e.remarks.addToSummary(resp.GetRecord().GetSummary())
 		switch record := resp.GetRecord(); {
 		case errors.Is(err, io.EOF):
 			return nil, io.ErrUnexpectedEOF
 		case err != nil:
 			return nil, err
 		case record == nil:
-			out.event(resp.GetEvent())
+			out.showEvent(resp.GetEvent())
 		case record.GetState() == interruptedRun && e.env.Format == "table":
 			return record, nil
 		default:
-			out.endPart(cmp.Or(record.GetSummary(), new(homelabv1.Summary)))
+			out.endPhase(cmp.Or(record.GetSummary(), new(homelabv1.Summary)))
 			return record, nil
 		}
 	}

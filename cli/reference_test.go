@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// TestTheCommandReferenceIsCurrent: docs/reference/commands.md is written from the help of the commands.
-func TestTheCommandReferenceIsCurrent(t *testing.T) {
+// TestCommandReferenceIsCurrent: docs/reference/commands.md is written from the help of the commands.
+func TestCommandReferenceIsCurrent(t *testing.T) {
 	const file = "../docs/reference/commands.md"
 	// The help names the default configuration, which is below the home folder.
 	t.Setenv("HOME", "~")
@@ -21,7 +21,7 @@ func TestTheCommandReferenceIsCurrent(t *testing.T) {
 	root := wholeTree(t)
 	help, _, _ := root.Find([]string{"help"})
 	root.RemoveCommand(help)
-	want := reference(root)
+	want := commandReference(root)
 	if *update {
 		if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -50,8 +50,8 @@ var sharedNames = []string{
 	"ignore-budgets", "new-spec", "no-restart", "passphrase-file", "prune", "root-cert", "root-key", "ssh-config", "token-file", "verbose", "yes",
 }
 
-// reference is the page of all commands.
-func reference(root *cobra.Command) string {
+// commandReference is the page of all commands.
+func commandReference(root *cobra.Command) string {
 	var b strings.Builder
 	b.WriteString("# Commands\n\n`hlctl help COMMAND` also explains what a command does, step by step.\n\n")
 	var links []string
@@ -68,9 +68,9 @@ func reference(root *cobra.Command) string {
 
 	var o applyOptions
 	asking := &cobra.Command{}
-	applyFlags(asking, &o)
+	addApplyFlags(asking, &o)
 	for _, c := range root.Commands() {
-		explain(&b, c, "##", asking.Flags(), shared)
+		writeCommandSection(&b, c, "##", asking.Flags(), shared)
 	}
 	return b.String()
 }
@@ -102,8 +102,8 @@ func flagsNamed(c *cobra.Command, name string) (flags []*pflag.Flag) {
 
 func lastParagraph(text string) string { return text[strings.LastIndex(text, "\n\n")+2:] }
 
-// explained are the commands below c that have a section of their own.
-func explained(c *cobra.Command) (subs []*cobra.Command) {
+// documentedSubcommands are the commands below c that have a section of their own.
+func documentedSubcommands(c *cobra.Command) (subs []*cobra.Command) {
 	for _, sub := range c.Commands() {
 		if sub.Name() != "ls" || sub.Long != "ls is another name for "+c.CommandPath()+"." {
 			subs = append(subs, sub)
@@ -119,9 +119,9 @@ func link(c *cobra.Command, text string) string {
 	return fmt.Sprintf("[%s](#%s)", text, strings.ReplaceAll(c.CommandPath(), " ", "-"))
 }
 
-// explain writes the section of one command, and of those below it. The top of the page explains the
+// writeCommandSection writes the section of one command, and of those below it. The top of the page explains the
 // shared flags, and those of commands that ask first.
-func explain(b *strings.Builder, c *cobra.Command, heading string, asking, shared *pflag.FlagSet) {
+func writeCommandSection(b *strings.Builder, c *cobra.Command, heading string, asking, shared *pflag.FlagSet) {
 	fmt.Fprintf(b, "\n%s %s\n\n", heading, c.CommandPath())
 	if same, _, err := c.Root().Find([]string{c.Name()}); err == nil && same != c && same.Long == c.Long {
 		fmt.Fprintf(b, "The same as %s.\n", link(same, same.CommandPath()))
@@ -169,8 +169,8 @@ func explain(b *strings.Builder, c *cobra.Command, heading string, asking, share
 		fmt.Fprintf(b, "\nExit code%s\n", codes)
 	}
 
-	for _, sub := range explained(c) {
-		explain(b, sub, heading+"#", asking, shared)
+	for _, sub := range documentedSubcommands(c) {
+		writeCommandSection(b, sub, heading+"#", asking, shared)
 	}
 }
 

@@ -45,10 +45,10 @@ func replaceCluster(ctx context.Context, env *command.Env, op *controllerv1.Oper
 		if notes := show.CountNotes(e.plan); o.dryRun && notes.Refused+notes.Skipped > 0 {
 			return e.dryRun()
 		}
-		if err := explainNoFirstPart(env.Terminal, e.plan); err != nil {
+		if err := explainNoFirstPhase(env.Terminal, e.plan); err != nil {
 			return err
 		}
-		return execute(ctx, env, apply, o)
+		return executeRequest(ctx, env, apply, o)
 	}
 
 	if names := e.plan.GetByName(); len(names) == 1 && o.confirm != "" && !slices.Contains(names, o.confirm) {
@@ -56,7 +56,7 @@ func replaceCluster(ctx context.Context, env *command.Env, op *controllerv1.Oper
 	}
 
 	showOtherCluster(env.Terminal, e.plan)
-	showHeading(env.Terminal, "Phase 1 of 2: "+firstPart)
+	showPhaseHeading(env.Terminal, "Phase 1 of 2: "+firstPart)
 	if o.dryRun {
 		return e.dryRun()
 	}
@@ -66,8 +66,8 @@ func replaceCluster(ctx context.Context, env *command.Env, op *controllerv1.Oper
 	return e.confirmAndRun(ctx)
 }
 
-// explainNoFirstPart prints why a plan does not end the old cluster. It returns an error if that was refused.
-func explainNoFirstPart(term *terminal.Terminal, p *homelabv1.Plan) error {
+// explainNoFirstPhase prints why a plan does not end the old cluster. It returns an error if that was refused.
+func explainNoFirstPhase(term *terminal.Terminal, p *homelabv1.Plan) error {
 	for _, n := range p.GetNotes() {
 		switch n.GetKind() {
 		case homelabv1.NoteKind_NOTE_KIND_REFUSED, homelabv1.NoteKind_NOTE_KIND_SKIPPED:

@@ -30,7 +30,7 @@ type request struct {
 	spec          []byte // empty for the Spec that was applied last
 	specName      string
 	short         bool                    // the Spec leaves keys open
-	sshKeys       []string                // the user's, for a short Spec; askPlan finds them
+	sshKeys       []string                // the user's, for a short Spec; requestPlan finds them
 	warnings      []spec.Fault            // of the Spec; apply shows them if the Spec changes, or before it creates a VM or changes manifests
 	verbose       bool                    // show the warnings in full
 	operation     *controllerv1.Operation // nil to apply the Spec
@@ -115,8 +115,8 @@ func (q *request) applyRequest(p *homelabv1.Plan, o applyOptions) *controllerv1.
 	}
 }
 
-// askPlan connects to a controller and asks for the plan. The caller closes the connection, unless there is an error.
-func askPlan(ctx context.Context, env *command.Env, q *request) (*client.Controller, *controllerv1.PlanResponse, error) {
+// requestPlan connects to a controller and asks for the plan. The caller closes the connection, unless there is an error.
+func requestPlan(ctx context.Context, env *command.Env, q *request) (*client.Controller, *controllerv1.PlanResponse, error) {
 	c, err := env.Connect(ctx)
 	if err != nil {
 		return nil, nil, err

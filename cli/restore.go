@@ -12,7 +12,7 @@ import (
 
 func k3sRestoreCommand(env *command.Env) *cobra.Command {
 	var file string
-	var confirmed repeated
+	var confirmed repeatedFlag
 	var despite []string
 	var o applyOptions
 	cmd := &cobra.Command{
@@ -55,8 +55,8 @@ Exit codes: 0 done, 1 failed, 3 partial.`,
 		},
 	}
 
-	specFlag(cmd, &file)
-	applyFlags(cmd, &o)
+	addSpecFlag(cmd, &file)
+	addApplyFlags(cmd, &o)
 	newSpecFlag(cmd, &o.newSpec)
 	cmd.Flags().Var(&confirmed, "confirm", "the name of the Spec, to confirm the restore")
 	cmd.Flags().StringSliceVar(&despite, "despite", nil, "treat this `SERVER` outside the Spec as stopped")

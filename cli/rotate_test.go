@@ -211,7 +211,7 @@ func TestRotationCannotFinishWithOnlyTheOldRoot(t *testing.T) {
 }
 
 // It was taken back and not removed, so that nobody took its address out.
-func TestARotationNamesTheAddressThatNobodyAnswersAt(t *testing.T) {
+func TestRotationNamesTheUnreachableAddress(t *testing.T) {
 	r := newRig(t)
 	r.Rotating("")
 	const gone = "127.0.0.1:9" // discard: nothing listens there

@@ -39,8 +39,8 @@ func (o applyOptions) withConfirm() applyOptions {
 	return o
 }
 
-// outlook returns the sentence that follows the plan of a first part, or "".
-func (o applyOptions) outlook() string {
+// nextPhaseText returns the sentence that follows the plan of a first part, or "".
+func (o applyOptions) nextPhaseText() string {
 	if o.secondPart == "" {
 		return ""
 	}
@@ -55,27 +55,27 @@ func runFlags(cmd *cobra.Command, o *applyOptions) {
 	f.BoolVar(&o.verbose, "verbose", false, "show all steps and reasons, and each command on the hosts")
 }
 
-// applyFlags adds the flags of a command whose run can destroy guests.
-func applyFlags(cmd *cobra.Command, o *applyOptions) {
+// addApplyFlags adds the flags of a command whose run can destroy guests.
+func addApplyFlags(cmd *cobra.Command, o *applyOptions) {
 	runFlags(cmd, o)
 	cmd.Flags().StringSliceVar(&o.destroy, "destroy", nil, "confirm by name what is destroyed: a guest, an object, or the whole Spec")
 }
 
-// budgetsFlag adds --ignore-budgets to a command that can destroy a node's disk or remove it from the cluster.
-func budgetsFlag(cmd *cobra.Command, guests *[]string) {
+// addIgnoreBudgetsFlag adds --ignore-budgets to a command that can destroy a node's disk or remove it from the cluster.
+func addIgnoreBudgetsFlag(cmd *cobra.Command, guests *[]string) {
 	cmd.Flags().StringSliceVar(guests, "ignore-budgets", nil, "continue with this guest even if pods cannot be evicted")
 }
 
-// takeOverFlag adds --take-over to a command that changes k3s.
-func takeOverFlag(cmd *cobra.Command, names *[]string) {
+// addTakeOverFlag adds --take-over to a command that changes k3s.
+func addTakeOverFlag(cmd *cobra.Command, names *[]string) {
 	cmd.Flags().StringSliceVar(names, "take-over", nil, "let homelab take over the existing k3s of this guest, or of the whole Spec")
 }
 
-func noRestartFlag(cmd *cobra.Command, noRestart *bool) {
+func addNoRestartFlag(cmd *cobra.Command, noRestart *bool) {
 	cmd.Flags().BoolVar(noRestart, "no-restart", false, "postpone changes that restart a guest")
 }
 
-func pruneFlag(cmd *cobra.Command, prune *bool) {
+func addPruneFlag(cmd *cobra.Command, prune *bool) {
 	cmd.Flags().BoolVar(prune, "prune", false, "delete the guests that are no longer in the Spec")
 }
 
@@ -107,13 +107,13 @@ func newSpecFlag(cmd *cobra.Command, name *string) {
 	cmd.Flags().StringVar(name, "new-spec", "", "confirm the name of a new Spec, which gets its own cluster")
 }
 
-// repeated is a flag of type string that may be given several times.
-type repeated []string
+// repeatedFlag is a flag of type string that may be given several times.
+type repeatedFlag []string
 
-func (r *repeated) String() string { return strings.Join(*r, ",") }
-func (r *repeated) Type() string   { return "string" }
+func (r *repeatedFlag) String() string { return strings.Join(*r, ",") }
+func (r *repeatedFlag) Type() string   { return "string" }
 
-func (r *repeated) Set(value string) error {
+func (r *repeatedFlag) Set(value string) error {
 	*r = append(*r, value)
 	return nil
 }

@@ -42,8 +42,8 @@ type runOutput struct {
 // remarks is what the summaries of all parts of a goal have said about applications so far.
 type remarks struct{ homelabv1.Summary }
 
-// carryInto adds them to the summary of the next part, because scripts read only the last. sum may be nil.
-func (all *remarks) carryInto(sum *homelabv1.Summary) {
+// addToSummary adds them to the summary of the next part, because scripts read only the last. sum may be nil.
+func (all *remarks) addToSummary(sum *homelabv1.Summary) {
 	if sum != nil {
 		all.Overrides = append(all.Overrides, sum.GetOverrides()...)
 		all.Replicated = append(all.Replicated, sum.GetReplicated()...)
@@ -58,12 +58,12 @@ func newRunOutput(e *execution) *runOutput {
 	if isShown(e.plan) {
 		o.shown = e.plan
 	}
-	o.follow(e.plan)
+	o.followPlan(e.plan)
 	return o
 }
 
-// follow starts to show the run of p.
-func (o *runOutput) follow(p *homelabv1.Plan) {
+// followPlan starts to show the run of p.
+func (o *runOutput) followPlan(p *homelabv1.Plan) {
 	o.plan = p
 	o.state = show.NewRunState(p)
 	o.state.Tried = o.tried
@@ -93,8 +93,8 @@ func (o *runOutput) openView() {
 	o.view = o.printer.NewView(o.state)
 }
 
-// cutOff ends the current part, which may have no summary.
-func (o *runOutput) cutOff() {
+// abortPhase ends the current part, which may have no summary.
+func (o *runOutput) abortPhase() {
 	o.close()
 	if o.maintenance != nil && o.summary == nil {
 		o.maintenance.Add(o.state, nil)
@@ -104,17 +104,19 @@ func (o *runOutput) cutOff() {
 
 // end ends the output, however the command has ended.
 func (o *runOutput) end() {
-	o.cutOff()
+	o.abortPhase()
 	if o.maintenance != nil {
 		o.maintenance.ReportSoFar(&o.remarks.Summary)
 	}
 }
 
-// partFollows reports whether the controller may go on after the part that has ended.
-func (o *runOutput) partFollows() bool { return o.summary.GetContinues() || o.plan.GetNext() != nil }
+// mayHaveNextPhase reports whether the controller may go on after the part that has ended.
+func (o *runOutput) mayHaveNextPhase() bool {
+	return o.summary.GetContinues() || o.plan.GetNext() != nil
+}
 
-// decisive returns the summary that gives the exit code.
-func (o *runOutput) decisive() *homelabv1.Summary {
+// summaryForExitCode returns the summary that gives the exit code.
+func (o *runOutput) summaryForExitCode() *homelabv1.Summary {
 	if show.ApplyExit(o.summary) != nil {
 		return o.summary
 	}
@@ -128,10 +130,10 @@ func (o *runOutput) keepResult() {
 	}
 }
 
-func (o *runOutput) event(e *homelabv1.Event) { o.view.Event(e, o.state.Event(e, o.printer.Now())) }
+func (o *runOutput) showEvent(e *homelabv1.Event) { o.view.Event(e, o.state.Event(e, o.printer.Now())) }
 
-// endPart shows the summary of a part. Of an update or a reboot, people get one report after the last.
-func (o *runOutput) endPart(sum *homelabv1.Summary) {
+// endPhase shows the summary of a part. Of an update or a reboot, people get one report after the last.
+func (o *runOutput) endPhase(sum *homelabv1.Summary) {
 	o.summary = sum
 	o.view.Close()
 	took := o.printer.Now().Sub(o.start)
@@ -141,14 +143,14 @@ func (o *runOutput) endPart(sum *homelabv1.Summary) {
 	}
 	o.maintenance.Add(o.state, sum)
 	if !sum.GetContinues() {
-		o.maintenance.Report(o.decisive(), &o.remarks.Summary, took)
+		o.maintenance.Report(o.summaryForExitCode(), &o.remarks.Summary, took)
 	}
 }
 
 func (o *runOutput) close() { o.view.Close() }
 
-// destroysMore names what p destroys beyond the confirmed plan. The controller checks later parts itself.
-func (o *runOutput) destroysMore(p *homelabv1.Plan) string {
+// unconfirmedDestructionText names what p destroys beyond the confirmed plan. The controller checks later parts itself.
+func (o *runOutput) unconfirmedDestructionText(p *homelabv1.Plan) string {
 	if p == nil || o.plan == nil || o.summary != nil || p.GetDigest() == o.plan.GetDigest() {
 		return ""
 	}
@@ -157,34 +159,34 @@ func (o *runOutput) destroysMore(p *homelabv1.Plan) string {
 
 func (o *runOutput) add(resp *controllerv1.ApplyResponse) {
 	if o.summary != nil {
-		o.startNextPart()
+		o.startNextPhase()
 	}
 
 	switch part := resp.GetPart().(type) {
 	case *controllerv1.ApplyResponse_Event:
 		o.run = max(o.run, part.Event.GetRun())
 		o.rebooting = o.rebooting || show.BeginsReboot(o.plan, part.Event)
-		o.event(part.Event)
+		o.showEvent(part.Event)
 	case *controllerv1.ApplyResponse_Plan:
 		o.rebooting = false
-		o.replan(part.Plan)
+		o.switchPlan(part.Plan)
 	case *controllerv1.ApplyResponse_Summary:
-		o.remarks.carryInto(part.Summary)
-		o.endPart(part.Summary)
+		o.remarks.addToSummary(part.Summary)
+		o.endPhase(part.Summary)
 		if advice := show.KubectlAdvice(o.plan); show.ApplyExit(part.Summary) == nil && o.printer.Format == "table" && advice != "" {
 			o.printer.Println(advice)
 		}
 	}
 }
 
-// cutOffByReboot reports whether the call has ended with err because the controller's host went down.
-func (o *runOutput) cutOffByReboot(err error) bool {
+// isCutOffByReboot reports whether the call has ended with err because the controller's host went down.
+func (o *runOutput) isCutOffByReboot(err error) bool {
 	failed := o.summary.GetFailed() > 0
 	return o.rebooting && !failed && !errors.Is(err, errdefs.ErrRefused)
 }
 
-// replan switches to the plan that the controller runs, and shows it if it is new.
-func (o *runOutput) replan(p *homelabv1.Plan) {
+// switchPlan switches to the plan that the controller runs, and shows it if it is new.
+func (o *runOutput) switchPlan(p *homelabv1.Plan) {
 	if o.plan != nil && p.GetDigest() == o.plan.GetDigest() {
 		o.state.Replan(p)
 		return
@@ -197,10 +199,10 @@ func (o *runOutput) replan(p *homelabv1.Plan) {
 		o.printer.ShowPlan(p, "")
 		o.shown = p
 	}
-	o.follow(p)
+	o.followPlan(p)
 }
 
-func (o *runOutput) startNextPart() {
+func (o *runOutput) startNextPhase() {
 	ended := o.plan
 	if preview := ended.GetNext().GetPreview(); len(preview.GetSteps()) > 0 {
 		o.shown = preview
@@ -211,36 +213,36 @@ func (o *runOutput) startNextPart() {
 		o.previewed = true
 		o.keepResult()
 	case ended.GetForgetsCluster():
-		showHeading(o.printer.Terminal, "\nPhase 2 of 2: "+o.options.secondPart)
+		showPhaseHeading(o.printer.Terminal, "\nPhase 2 of 2: "+o.options.secondPart)
 		o.named = false
 	case len(ended.GetNext().GetSpecs()) > 0:
-		showHeading(o.printer.Terminal, "\nNext: Spec "+ended.GetNext().GetSpecs()[0])
+		showPhaseHeading(o.printer.Terminal, "\nNext: Spec "+ended.GetNext().GetSpecs()[0])
 		o.previewed = true
 		o.keepResult()
 	case show.Renames(ended):
-		showHeading(o.printer.Terminal, "\nAfter the rename: the remaining changes")
+		showPhaseHeading(o.printer.Terminal, "\nAfter the rename: the remaining changes")
 		o.previewed = len(ended.GetNext().GetPreview().GetSteps()) > 0
 	case show.TakesBack(ended):
-		showHeading(o.printer.Terminal, "\nAfter restoring access: the remaining changes")
+		showPhaseHeading(o.printer.Terminal, "\nAfter restoring access: the remaining changes")
 	case len(ended.GetNext().GetRepairs()) > 0:
-		showHeading(o.printer.Terminal, "\nThat did not help. Trying the next repair")
+		showPhaseHeading(o.printer.Terminal, "\nThat did not help. Trying the next repair")
 		o.previewed = true
 		o.tried = o.state.FailedRepairs()
 	case len(ended.GetNext().GetRecreates()) == 1:
-		showHeading(o.printer.Terminal, "\nNext: recreate "+ended.GetNext().GetRecreates()[0])
+		showPhaseHeading(o.printer.Terminal, "\nNext: recreate "+ended.GetNext().GetRecreates()[0])
 	default:
-		showHeading(o.printer.Terminal, "\nNext: the other outdated guests")
+		showPhaseHeading(o.printer.Terminal, "\nNext: the other outdated guests")
 	}
 
 	o.summary = nil
 	if o.tried == nil && o.maintenance == nil { // the totals of a repair or an update cover all its parts
 		o.start = o.printer.Now()
 	}
-	o.follow(nil)
+	o.followPlan(nil)
 }
 
-// showHeading announces a part of a goal. JSON and YAML have no headings.
-func showHeading(term *terminal.Terminal, text string) {
+// showPhaseHeading announces a part of a goal. JSON and YAML have no headings.
+func showPhaseHeading(term *terminal.Terminal, text string) {
 	if term.Format == "table" {
 		fmt.Fprint(term.Out, text, ".\n\n")
 	}

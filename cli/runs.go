@@ -105,14 +105,14 @@ func showRuns(term *terminal.Terminal, runs []*controllerv1.RunRecord) {
 		}
 		rows = append(rows, []terminal.Cell{
 			terminal.Plain(fmt.Sprint(r.GetRun())), {Text: r.GetState(), Colour: colours[r.GetState()]}, terminal.Plain(started),
-			terminal.Plain(took), terminal.Plain(r.GetBy()), terminal.Plain(strings.Trim(r.GetWhat()+": "+sumText(r.GetSummary()), ": ")),
+			terminal.Plain(took), terminal.Plain(r.GetBy()), terminal.Plain(strings.Trim(r.GetWhat()+": "+stepCountsText(r.GetSummary()), ": ")),
 		})
 	}
 	term.Table([]string{"RUN", "STATE", "STARTED", "TOOK", "BY", "WHAT, STEPS"}, rows)
 }
 
-// sumText counts the steps of a run by their result.
-func sumText(s *homelabv1.Summary) string {
+// stepCountsText counts the steps of a run by their result.
+func stepCountsText(s *homelabv1.Summary) string {
 	return strings.Join(show.FormatCounts(
 		show.LabelledCount{N: int(s.GetDone()), Word: "done"}, show.LabelledCount{N: int(s.GetSkipped()), Word: "skipped"},
 		show.LabelledCount{N: int(s.GetRefused()), Word: "refused"}, show.LabelledCount{N: int(s.GetFailed()), Word: "failed"},
@@ -146,7 +146,7 @@ func followRun(ctx context.Context, env *command.Env, run int64, follow bool) er
 		switch part := resp.GetPart().(type) {
 		case *controllerv1.FollowRunResponse_Event:
 			if env.Format == "table" {
-				log.event(part.Event)
+				log.printEvent(part.Event)
 				line.Event(part.Event)
 			} else {
 				js.Event(part.Event, true)
@@ -169,7 +169,7 @@ func showRecord(term *terminal.Terminal, r *controllerv1.RunRecord) {
 	if r.GetEnded() != nil && r.GetStarted() != nil {
 		text += " in " + show.Brief(r.GetEnded().AsTime().Sub(r.GetStarted().AsTime()))
 	}
-	if sum := sumText(r.GetSummary()); sum != "" {
+	if sum := stepCountsText(r.GetSummary()); sum != "" {
 		text += " (steps: " + sum + ")"
 	}
 	if r.GetState() == "running" {

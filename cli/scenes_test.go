@@ -11,62 +11,62 @@ import (
 // scenes are the worlds that goldens name.
 var scenes = map[string]func(*clitest.Fake){
 	"fresh": func(f *clitest.Fake) {
-		f.Planned = fresh()
+		f.Planned = newFleetPlan()
 		f.Fleet = new(controllerv1.StatusResponse)
 	},
-	"healthy": func(f *clitest.Fake) { f.Planned, f.Fleet = healthyPlan(), well() },
-	"mixed":   func(f *clitest.Fake) { f.Planned = mixed() },
-	"partial": func(f *clitest.Fake) { f.Planned = partial() },
+	"healthy": func(f *clitest.Fake) { f.Planned, f.Fleet = healthyPlan(), healthyStatus() },
+	"mixed":   func(f *clitest.Fake) { f.Planned = mixedPlan() },
+	"partial": func(f *clitest.Fake) { f.Planned = oneHostOffPlan() },
 	"refused": func(f *clitest.Fake) {
-		p := mixed()
+		p := mixedPlan()
 		f.Planned = &homelabv1.Plan{Digest: "refused", Notes: p.GetNotes()[2:3]}
 	},
 	"failing": func(f *clitest.Fake) {
-		f.Planned = fresh()
+		f.Planned = newFleetPlan()
 		f.Fails = map[string]string{
 			"create/pve1/k3s-1": "create k3s-1 on pve1: no space left on device\n  qm create 201: unable to create image: No space left on device\n  make room on storage local of pve1, then hlctl apply",
 		}
 	},
 	"no image": func(f *clitest.Fake) {
-		f.Planned = fresh()
+		f.Planned = newFleetPlan()
 		f.Fails = map[string]string{"fetch/pve1/noble": "fetch image noble on pve1: it has another SHA-256 than the Spec gives; correct that, then hlctl plan"}
 	},
-	"api silent":  func(f *clitest.Fake) { f.Planned, f.Silent, f.Fleet = healthyPlan(), true, mute() },
-	"changed":     func(f *clitest.Fake) { f.Planned, f.Drifts = partial(), []*homelabv1.Plan{healthyPlan()} },
-	"changed bad": func(f *clitest.Fake) { f.Planned, f.Drifts = partial(), []*homelabv1.Plan{mixed()} },
-	"recreation":  func(f *clitest.Fake) { f.Planned, f.Fleet = recreation(), well() },
-	"recreations": func(f *clitest.Fake) { f.Planned = recreations() },
+	"api silent":  func(f *clitest.Fake) { f.Planned, f.Silent, f.Fleet = healthyPlan(), true, unreachableAPIStatus() },
+	"changed":     func(f *clitest.Fake) { f.Planned, f.Drifts = oneHostOffPlan(), []*homelabv1.Plan{healthyPlan()} },
+	"changed bad": func(f *clitest.Fake) { f.Planned, f.Drifts = oneHostOffPlan(), []*homelabv1.Plan{mixedPlan()} },
+	"recreation":  func(f *clitest.Fake) { f.Planned, f.Fleet = recreationPlan(), healthyStatus() },
+	"recreations": func(f *clitest.Fake) { f.Planned = twoRecreationsPlan() },
 	"recreation failed": func(f *clitest.Fake) {
-		f.Planned = recreation()
+		f.Planned = recreationPlan()
 		f.Fails = map[string]string{"create/pve2/k3s-2": "create k3s-2 on pve2: storage local is not active\n  make it so, then hlctl apply"}
 	},
-	"trust":   trusting,
-	"by name": func(f *clitest.Fake) { f.Planned = byName(recreation()) },
+	"trust":   setUpTrustScene,
+	"by name": func(f *clitest.Fake) { f.Planned = planConfirmedByName(recreationPlan()) },
 	"ripens": func(f *clitest.Fake) {
-		f.Planned, f.Drifts, f.Before = ripening(), []*homelabv1.Plan{recreation()}, ripeningEvents()
+		f.Planned, f.Drifts, f.Before = recentlyUnreachablePlan(), []*homelabv1.Plan{recreationPlan()}, recentlyUnreachableEvents()
 	},
-	"waits":  func(f *clitest.Fake) { f.Planned, f.Before = ripening(), ripeningEvents() },
-	"delete": func(f *clitest.Fake) { f.Planned = deleted() },
-	"adopt":  func(f *clitest.Fake) { f.Planned = adopted() },
-	"stop":   func(f *clitest.Fake) { f.Planned = stopped() },
+	"waits":  func(f *clitest.Fake) { f.Planned, f.Before = recentlyUnreachablePlan(), recentlyUnreachableEvents() },
+	"delete": func(f *clitest.Fake) { f.Planned = deletePlan() },
+	"adopt":  func(f *clitest.Fake) { f.Planned = adoptPlan() },
+	"stop":   func(f *clitest.Fake) { f.Planned = stopPlan() },
 	"drained": func(f *clitest.Fake) {
-		f.Planned, f.Fleet = stopped(), fleet()
-		f.Fleet.Hosts[1].Drained = &homelabv1.HostDrain{Host: f.Fleet.GetHosts()[1].GetName(), Since: stamped(time.Minute), By: "admin@laptop", Guests: []string{"k3s-2"}}
+		f.Planned, f.Fleet = stopPlan(), mixedStatus()
+		f.Fleet.Hosts[1].Drained = &homelabv1.HostDrain{Host: f.Fleet.GetHosts()[1].GetName(), Since: timestampAgo(time.Minute), By: "admin@laptop", Guests: []string{"k3s-2"}}
 	},
 	"other spec": func(f *clitest.Fake) {
-		f.Planned, f.Fleet = healthyPlan(), well()
+		f.Planned, f.Fleet = healthyPlan(), healthyStatus()
 		f.Planned.SpecChange = &homelabv1.SpecChange{Name: "staging", Replaces: "homelab", Missing: []string{"k3s-1", "k3s-2"}}
 	},
 	"guests left out": func(f *clitest.Fake) {
-		f.Planned, f.Fleet = healthyPlan(), well()
+		f.Planned, f.Fleet = healthyPlan(), healthyStatus()
 		f.Planned.SpecChange = &homelabv1.SpecChange{Name: "homelab", Missing: []string{"media"}}
 	},
 	"edited": func(f *clitest.Fake) {
-		f.Planned, f.Fleet = healthyPlan(), well()
+		f.Planned, f.Fleet = healthyPlan(), healthyStatus()
 		f.Planned.SpecChange = &homelabv1.SpecChange{Name: "homelab"}
 	},
 	"lost cluster": func(f *clitest.Fake) {
-		f.Planned = named("forget", step("halt/pve4/k3s-4", "its the current cluster is replaced"), step("clean/pve4/k3s-4", "it belongs to the old cluster; volumes of pods stay", "halt/pve4/k3s-4"))
+		f.Planned = namedPlan("forget", step("halt/pve4/k3s-4", "its the current cluster is replaced"), step("clean/pve4/k3s-4", "it belongs to the old cluster; volumes of pods stay", "halt/pve4/k3s-4"))
 		f.Planned.ForgetsCluster = true
 		f.Planned.ByName = []string{"homelab"}
 		f.Planned.Notes = []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_WARNING, "", "", "the old cluster is given up: the new one starts without its Deployments, Secrets and volume claims")}
@@ -80,13 +80,13 @@ var scenes = map[string]func(*clitest.Fake){
 			"the cluster can come back: 2 of its 3 servers exist, 2 are needed, and these are off: k3s-1, k3s-2\nstart them: hlctl guests start k3s-1 k3s-2")}}
 	},
 	"destroy": func(f *clitest.Fake) {
-		f.Planned = deleted()
+		f.Planned = deletePlan()
 		f.Planned.ByName = []string{"homelab"}
 		f.Planned.Notes = nil
 		f.Planned.ForgetsCluster = true
 	},
 	"destroy data": func(f *clitest.Fake) {
-		f.Planned = deleted()
+		f.Planned = deletePlan()
 		free := step("free/pve2/k3s-2", "its data disks (scsi1, scsi2) are destroyed with VM 9002, for good", "destroy/pve2/k3s-2")
 		free.HolderVmid = 9002
 		free.Destroys = true
@@ -94,19 +94,19 @@ var scenes = map[string]func(*clitest.Fake){
 		f.Planned.ByName = []string{"homelab"}
 		f.Planned.Notes = nil
 	},
-	"changes":  func(f *clitest.Fake) { f.Planned = changes() },
-	"restart":  func(f *clitest.Fake) { f.Planned = restarted() },
-	"remove":   func(f *clitest.Fake) { f.Planned = removed() },
-	"rejoin":   func(f *clitest.Fake) { f.Planned = rejoined() },
-	"foreign":  func(f *clitest.Fake) { f.Planned = foreign() },
+	"changes":  func(f *clitest.Fake) { f.Planned = settingsChangePlan() },
+	"restart":  func(f *clitest.Fake) { f.Planned = restartPlan() },
+	"remove":   func(f *clitest.Fake) { f.Planned = removePlan() },
+	"rejoin":   func(f *clitest.Fake) { f.Planned = rejoinPlan() },
+	"foreign":  func(f *clitest.Fake) { f.Planned = foreignVMPlan() },
 	"snapshot": func(f *clitest.Fake) { f.Planned, f.Snaps = snapshotPlan(), snapshots() },
-	"orphans":  func(f *clitest.Fake) { f.Planned, f.Leftover = clearing(), leftBehind() },
+	"orphans":  func(f *clitest.Fake) { f.Planned, f.Leftover = clearPlan(), orphansResponse() },
 	"clean": func(f *clitest.Fake) {
 		f.Leftover = new(controllerv1.OrphansResponse)
 		f.Snaps = new(controllerv1.ListSnapshotsResponse)
 	},
 	"import": func(f *clitest.Fake) {
-		f.Fleet = fleet()
+		f.Fleet = mixedStatus()
 		pve1 := f.Fleet.GetHosts()[0]
 		pve1.Observation.VmsKnown, pve1.Observation.Vms = yesFact(), []*homelabv1.VirtualMachine{{
 			Vmid: 117, Name: "media", Uuid: "u-117", Readable: yesFact(), Power: homelabv1.Power_POWER_RUNNING, Hardware: &homelabv1.Hardware{
@@ -115,23 +115,23 @@ var scenes = map[string]func(*clitest.Fake){
 			},
 		}}
 	},
-	"images":  func(f *clitest.Fake) { f.Fleet, f.Planned = storedImages(), fetchingImages() },
-	"prune":   func(f *clitest.Fake) { f.Planned = pruning() },
-	"cloning": func(f *clitest.Fake) { f.Planned = cloning() },
+	"images":  func(f *clitest.Fake) { f.Fleet, f.Planned = storedImages(), imageFetchPlan() },
+	"prune":   func(f *clitest.Fake) { f.Planned = prunePlan() },
+	"cloning": func(f *clitest.Fake) { f.Planned = clonePlan() },
 	"bad mirror": func(f *clitest.Fake) {
-		f.Planned = fetchingImages()
+		f.Planned = imageFetchPlan()
 		f.Fails = map[string]string{"fetch/pve2/noble": "fetch image noble on pve2: 212 MiB of 512 MiB came from https://mirror.example.org/noble.img, then it ended"}
 	},
-	"sick":    func(f *clitest.Fake) { f.Fleet, f.Tales = sick(), tales() },
-	"fleet":   func(f *clitest.Fake) { f.Fleet = fleet() },
+	"sick":    func(f *clitest.Fake) { f.Fleet, f.Tales = unhealthyStatus(), whyResponses() },
+	"fleet":   func(f *clitest.Fake) { f.Fleet = mixedStatus() },
 	"nothing": func(*clitest.Fake) {},
 	"ran": func(f *clitest.Fake) {
-		f.Planned = partial()
+		f.Planned = oneHostOffPlan()
 		events, sum := f.Play(f.Planned, clitest.Noon)
 		f.Events = events
 		f.Kept = []*controllerv1.RunRecord{
-			{Run: 2, By: "admin@laptop", State: "running", Started: stamped(time.Minute)},
-			{Run: 1, By: "admin@laptop", State: "partial", Started: stamped(time.Hour), Ended: stamped(58 * time.Minute), Summary: sum},
+			{Run: 2, By: "admin@laptop", State: "running", Started: timestampAgo(time.Minute)},
+			{Run: 1, By: "admin@laptop", State: "partial", Started: timestampAgo(time.Hour), Ended: timestampAgo(58 * time.Minute), Summary: sum},
 		}
 	},
 }

@@ -94,13 +94,13 @@ func runSelftest(ctx context.Context, env *command.Env, hosts []string, o selfte
 	if err != nil {
 		return err
 	}
-	screen.layout(layout, t.Model.From)
-	if err := (confirmer{env.Printer, applyOptions{yes: o.yes}}).agree(reserved, "Do it?", ""); err != nil {
+	screen.showLayout(layout, t.Model.From)
+	if err := (confirmer{env.Printer, applyOptions{yes: o.yes}}).askYesNo(reserved, "Do it?", ""); err != nil {
 		return err
 	}
 
 	rows := t.Run(reserved)
-	screen.clear()
+	screen.clearLine()
 	if reserved.Err() != nil {
 		cause := "interrupted"
 		if ctx.Err() == nil {
@@ -159,13 +159,13 @@ func removeLeftovers(ctx context.Context, env *command.Env, t *selftest.Test, sc
 	}
 
 	fmt.Fprintln(env.ErrOut, env.Wrap("An earlier selftest has left "+leftoversText(left)+".", 0))
-	if err := (confirmer{env.Printer, applyOptions{yes: yes}}).agree(ctx, "Delete these leftovers?", ""); err != nil {
+	if err := (confirmer{env.Printer, applyOptions{yes: yes}}).askYesNo(ctx, "Delete these leftovers?", ""); err != nil {
 		return err
 	}
 
 	screen.Begin(selftest.Row{Check: selftest.CleanUp})
 	err = t.Remove(ctx, left)
-	screen.clear()
+	screen.clearLine()
 	if err != nil {
 		return fmt.Errorf("%w\n  once that is corrected, run the same command again", err)
 	}
@@ -227,7 +227,7 @@ func dryRunSelftest(ctx context.Context, env *command.Env, t *selftest.Test, hos
 		return err
 	}
 	screen := &selftestScreen{term: env.Terminal}
-	screen.layout(layout, t.Model.From)
+	screen.showLayout(layout, t.Model.From)
 
 	for _, h := range layout.Hosts {
 		if h.Skip != "" {

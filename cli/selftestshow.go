@@ -27,13 +27,13 @@ type selftestRowDoc struct {
 	State   selftest.State `json:"state"`
 	Seconds float64        `json:"seconds"`
 	Text    string         `json:"text"`
-	WaysOut []wayDoc       `json:"waysOut"`
+	WaysOut []fixDoc       `json:"waysOut"`
 }
 
 func selftestJSON(rows []selftest.Row) (doc selftestDoc) {
 	counts := map[selftest.State]int{}
 	for _, r := range rows {
-		row := selftestRowDoc{Check: r.Check, State: r.State, Seconds: r.Took.Round(time.Millisecond).Seconds(), Text: r.Text, WaysOut: waysJSON(r.Ways)}
+		row := selftestRowDoc{Check: r.Check, State: r.State, Seconds: r.Took.Round(time.Millisecond).Seconds(), Text: r.Text, WaysOut: fixesJSON(r.Ways)}
 		if r.Host != "" {
 			row.Host = &r.Host
 		}
@@ -61,10 +61,10 @@ const (
 	selftestIndent = 37
 )
 
-func (s *selftestScreen) live() bool { return s.term.OutIsTerm && s.term.Format == "table" }
+func (s *selftestScreen) isLive() bool { return s.term.OutIsTerm && s.term.Format == "table" }
 
-func (s *selftestScreen) clear() {
-	if s.live() {
+func (s *selftestScreen) clearLine() {
+	if s.isLive() {
 		fmt.Fprint(s.term.Out, "\r\x1b[K")
 	}
 }
@@ -79,8 +79,8 @@ func (s *selftestScreen) Begin(r selftest.Row) {
 func (s *selftestScreen) Doing(what string) {
 	now := s.term.Now()
 	switch line := fmt.Sprintf("%-21s %-7s %6s %s", s.row.Title(), "...", terminal.Clock(now.Sub(s.began)), what); {
-	case s.live():
-		s.clear()
+	case s.isLive():
+		s.clearLine()
 		s.term.Printf("%.*s", max(s.term.Columns-1, selftestIndent), line)
 	case now.Sub(s.told) >= selftestQuiet:
 		s.told = now
@@ -90,7 +90,7 @@ func (s *selftestScreen) Doing(what string) {
 
 func (s *selftestScreen) End(r selftest.Row) {
 	out := s.term.Out
-	s.clear()
+	s.clearLine()
 	if s.term.Format != "table" {
 		out = s.term.ErrOut
 	}
@@ -113,8 +113,8 @@ func (s *selftestScreen) End(r selftest.Row) {
 	}
 }
 
-// layout shows what a test will create.
-func (s *selftestScreen) layout(l *selftest.Layout, from string) {
+// showLayout shows what a test will create.
+func (s *selftestScreen) showLayout(l *selftest.Layout, from string) {
 	term := s.term
 	if term.Format != "table" {
 		return

@@ -18,20 +18,20 @@ const (
 	leaves     = "its etcd member, Node and node password must be gone before a new one joins (" + arithmetic + ")"
 )
 
-// through makes a step one that another server's host carries out.
-func through(s *homelabv1.Step, guest string) *homelabv1.Step {
+// viaOtherServer makes a step one that another server's host carries out.
+func viaOtherServer(s *homelabv1.Step, guest string) *homelabv1.Step {
 	s.Through = guest
 	return s
 }
 
-// chain is the recreation of k3s-2 as its planner makes it.
-func chain() []*homelabv1.Step {
+// recreationSteps is the recreation of k3s-2 as its planner makes it.
+func recreationSteps() []*homelabv1.Step {
 	steps := []*homelabv1.Step{
-		through(step("snapshot/pve1/k3s-2", "before a server is recreated"), "k3s-1"),
+		viaOtherServer(step("snapshot/pve1/k3s-2", "before a server is recreated"), "k3s-1"),
 		step("save/pve2/k3s-2", "before it is destroyed", "snapshot/pve1/k3s-2"),
-		through(step("drain/pve1/k3s-2", "its pods go elsewhere", "save/pve2/k3s-2"), "k3s-1"),
+		viaOtherServer(step("drain/pve1/k3s-2", "its pods go elsewhere", "save/pve2/k3s-2"), "k3s-1"),
 		step("stop/pve2/k3s-2", "stopped since 14:02 (qmstop by root@pam)", "drain/pve1/k3s-2"),
-		through(step("leave/pve1/k3s-2", leaves, "stop/pve2/k3s-2"), "k3s-1"),
+		viaOtherServer(step("leave/pve1/k3s-2", leaves, "stop/pve2/k3s-2"), "k3s-1"),
 		step("destroy/pve2/k3s-2", "destroys VM 202 and its system disk", "leave/pve1/k3s-2"),
 		step("create/pve2/k3s-2", "recreated", "destroy/pve2/k3s-2"),
 		step("start/pve2/k3s-2", "it is to run", "create/pve2/k3s-2"),
@@ -44,24 +44,24 @@ func chain() []*homelabv1.Step {
 	return steps
 }
 
-func recreation() *homelabv1.Plan {
+func recreationPlan() *homelabv1.Plan {
 	return &homelabv1.Plan{
-		Digest: "recreation", Steps: chain(),
-		Notes: []*homelabv1.Note{unchanged("k3s-1", "pve1"), unchanged("k3s-3", "pve3"), unchanged("k3s-4", "pve4"), silentNote("k3s-5", "pve5")},
+		Digest: "recreation", Steps: recreationSteps(),
+		Notes: []*homelabv1.Note{unchangedNote("k3s-1", "pve1"), unchangedNote("k3s-3", "pve3"), unchangedNote("k3s-4", "pve4"), unreachableNote("k3s-5", "pve5")},
 	}
 }
 
-// byName is a plan that --yes alone does not confirm.
-func byName(p *homelabv1.Plan) *homelabv1.Plan {
+// planConfirmedByName is a plan that --yes alone does not confirm.
+func planConfirmedByName(p *homelabv1.Plan) *homelabv1.Plan {
 	p.Digest += " by name"
 	p.ByName = []string{"k3s-2"}
 	return p
 }
 
-// recreations are two of them, one after the other, the second with a data disk
+// twoRecreationsPlan are two of them, one after the other, the second with a data disk
 // and an image that is not there yet.
-func recreations() *homelabv1.Plan {
-	p := recreation()
+func twoRecreationsPlan() *homelabv1.Plan {
+	p := recreationPlan()
 	p.Digest = "recreations"
 	p.Steps = append(p.Steps, step("soak/pve2/k3s-2", "it stays well for 2m0s before the next guest is recreated", "join/pve2/k3s-2"), step("fetch/pve6/noble", "pve6 does not hold it yet"))
 	second := []*homelabv1.Step{
@@ -84,42 +84,42 @@ func recreations() *homelabv1.Plan {
 	return p
 }
 
-// ripening returns a plan in which a guest has not been unreachable for long enough.
-func ripening() *homelabv1.Plan {
+// recentlyUnreachablePlan returns a plan in which a guest has not been unreachable for long enough.
+func recentlyUnreachablePlan() *homelabv1.Plan {
 	n := note(homelabv1.NoteKind_NOTE_KIND_WAITING, "k3s-2", "pve2", "guest agent and SSH silent since 14:00 (2 min)")
 	n.Until = timestamppb.New(clitest.Noon.Add(3 * time.Minute))
-	return &homelabv1.Plan{Digest: "ripening", Notes: []*homelabv1.Note{unchanged("k3s-1", "pve1"), unchanged("k3s-3", "pve3"), n}}
+	return &homelabv1.Plan{Digest: "ripening", Notes: []*homelabv1.Note{unchangedNote("k3s-1", "pve1"), unchangedNote("k3s-3", "pve3"), n}}
 }
 
-func ripeningEvents() []*homelabv1.Event {
+func recentlyUnreachableEvents() []*homelabv1.Event {
 	return []*homelabv1.Event{{
 		Time: timestamppb.New(clitest.Noon), Run: 7, Kind: homelabv1.EventKind_EVENT_KIND_WAITING,
 		Text: "waiting: k3s-2 guest agent and SSH silent since 14:00 (2 min)", Limit: durationpb.New(3 * time.Minute),
 	}}
 }
 
-// named is the plan of one thing asked for by name.
-func named(digest string, steps ...*homelabv1.Step) *homelabv1.Plan {
+// namedPlan is the plan of one thing asked for by name.
+func namedPlan(digest string, steps ...*homelabv1.Step) *homelabv1.Plan {
 	return &homelabv1.Plan{Digest: digest, Steps: steps}
 }
 
-func deleted() *homelabv1.Plan {
+func deletePlan() *homelabv1.Plan {
 	detach := step("detach/pve2/k3s-2", "its data disks outlive it", "leave/pve1/k3s-2")
 	detach.HolderVmid = 9002
 	detach.Slots = []string{"scsi1", "scsi2"}
-	p := named("delete", append(chain()[:5], detach, step("destroy/pve2/k3s-2", "destroys VM 202 and its system disk, for good", "detach/pve2/k3s-2"))...)
+	p := namedPlan("delete", append(recreationSteps()[:5], detach, step("destroy/pve2/k3s-2", "destroys VM 202 and its system disk, for good", "detach/pve2/k3s-2"))...)
 	p.Steps[3].Reason = "deletion asked for by name"
 	p.Steps[6].Vmid = 202
 	p.Notes = []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_WARNING, "k3s-2", "pve2", "2 voters stay: the loss of either stops the cluster")}
-	return byName(p)
+	return planConfirmedByName(p)
 }
 
-func adopted() *homelabv1.Plan {
+func adoptPlan() *homelabv1.Plan {
 	s := step("adopt/pve2/media", "VM 117 \"mediaserver\" on pve2, uuid 6a1ec9cb-1b58-4a5c-9a3a-000000000117, running, 4 CPUs, 8 GiB memory, "+
 		"scsi0 32 GiB and scsi1 2 TiB on local-zfs, MAC BC:24:11:00:00:17 on vmbr0")
 	s.Vmid = 117
 	s.Generation = 0
-	p := named("adopt", s)
+	p := namedPlan("adopt", s)
 	p.Notes = []*homelabv1.Note{
 		note(homelabv1.NoteKind_NOTE_KIND_INFO, "media", "pve2", "the Spec wants 16 GiB memory; the VM has 8 GiB and keeps them"),
 		note(homelabv1.NoteKind_NOTE_KIND_INFO, "media", "pve2", "its policy will be report"),
@@ -127,33 +127,33 @@ func adopted() *homelabv1.Plan {
 	return p
 }
 
-func stopped() *homelabv1.Plan {
-	p := named("stop", step("stop/pve2/k3s-2", "asked for by name"))
+func stopPlan() *homelabv1.Plan {
+	p := namedPlan("stop", step("stop/pve2/k3s-2", "asked for by name"))
 	p.Notes = []*homelabv1.Note{
 		note(homelabv1.NoteKind_NOTE_KIND_WARNING, "k3s-2", "pve2", "it is a voter: 3 voters, 3 healthy -> 2 healthy, 2 needed: none may fail until it is back"),
 	}
 	return p
 }
 
-func restarted() *homelabv1.Plan {
-	return named("restart", step("stop/pve2/k3s-2", "asked for by name"), step("start/pve2/k3s-2", "it is to run", "stop/pve2/k3s-2"),
+func restartPlan() *homelabv1.Plan {
+	return namedPlan("restart", step("stop/pve2/k3s-2", "asked for by name"), step("start/pve2/k3s-2", "it is to run", "stop/pve2/k3s-2"),
 		step("boot/pve2/k3s-2", "wait until it has booted", "start/pve2/k3s-2"))
 }
 
-// changes are new settings: of a node that must restart for some, of a guest that runs on,
+// settingsChangePlan are new settings: of a node that must restart for some, of a guest that runs on,
 // of one that was off, and by a controller that does not name them.
-func changes() *homelabv1.Plan {
+func settingsChangePlan() *homelabv1.Plan {
 	const live, restart = homelabv1.ChangeCost_CHANGE_COST_LIVE, homelabv1.ChangeCost_CHANGE_COST_RESTART
 	change := func(guest string, list ...*homelabv1.Change) *homelabv1.Step {
 		s := step("change/pve2/"+guest, "cpus 2 -> 4")
 		s.Changes = list
 		return s
 	}
-	drain := through(step("drain/pve1/k3s-2", "its workloads move first", "change/pve2/k3s-2"), "k3s-1")
+	drain := viaOtherServer(step("drain/pve1/k3s-2", "its workloads move first", "change/pve2/k3s-2"), "k3s-1")
 	stop := step("stop/pve2/k3s-2", "memory 4 GiB -> 8 GiB", "drain/pve1/k3s-2")
 	drain.Restarts = true
 	stop.Restarts = true
-	return named("changes",
+	return namedPlan("changes",
 		change("k3s-2", &homelabv1.Change{Setting: "memory", From: "4 GiB", To: "8 GiB", Cost: restart}, &homelabv1.Change{Setting: "scsi0", From: "8 GiB", To: "10 GiB", Cost: live}),
 		change("media", &homelabv1.Change{Setting: "options.balloon", To: "1024", Cost: live},
 			&homelabv1.Change{Setting: "tags", From: "films gpu living-room", To: "films gpu living-room music photographs", Cost: live}),
@@ -161,37 +161,37 @@ func changes() *homelabv1.Plan {
 		change("older"), drain, stop,
 		step("start/pve2/k3s-2", "with its new settings", "stop/pve2/k3s-2"), step("start/pve2/off", "it is stopped", "change/pve2/off"),
 		step("boot/pve2/k3s-2", "until it can be reached", "start/pve2/k3s-2"), step("join/pve2/k3s-2", "wait until its Node is Ready again", "boot/pve2/k3s-2"),
-		through(step("uncordon/pve1/k3s-2", "its Node was drained for its restart", "join/pve2/k3s-2"), "k3s-1"),
+		viaOtherServer(step("uncordon/pve1/k3s-2", "its Node was drained for its restart", "join/pve2/k3s-2"), "k3s-1"),
 	)
 }
 
-func removed() *homelabv1.Plan {
-	return named("remove", through(step("drain/pve1/k3s-2", "its pods go elsewhere"), "k3s-1"), step("halt/pve2/k3s-2", "it leaves", "drain/pve1/k3s-2"),
-		through(step("leave/pve1/k3s-2", "asked for by name ("+arithmetic+")", "halt/pve2/k3s-2"), "k3s-1"), step("clean/pve2/k3s-2", "it left", "leave/pve1/k3s-2"))
+func removePlan() *homelabv1.Plan {
+	return namedPlan("remove", viaOtherServer(step("drain/pve1/k3s-2", "its pods go elsewhere"), "k3s-1"), step("halt/pve2/k3s-2", "it leaves", "drain/pve1/k3s-2"),
+		viaOtherServer(step("leave/pve1/k3s-2", "asked for by name ("+arithmetic+")", "halt/pve2/k3s-2"), "k3s-1"), step("clean/pve2/k3s-2", "it left", "leave/pve1/k3s-2"))
 }
 
-func rejoined() *homelabv1.Plan {
-	p := removed()
+func rejoinPlan() *homelabv1.Plan {
+	p := removePlan()
 	p.Digest = "rejoin"
 	p.Steps = append(p.Steps, step("join/pve2/k3s-2", "as server, through k3s-1", "clean/pve2/k3s-2"))
 	return p
 }
 
-// foreign is what is planned where a VM of somebody else has the guest's VMID.
-func foreign() *homelabv1.Plan {
+// foreignVMPlan is what is planned where a VM of somebody else has the guest's VMID.
+func foreignVMPlan() *homelabv1.Plan {
 	return &homelabv1.Plan{Digest: "foreign", Notes: []*homelabv1.Note{
 		note(homelabv1.NoteKind_NOTE_KIND_REFUSED, "k3s-2", "pve2", "VM 202 on pve2 is not ours: it has no mark"),
 	}}
 }
 
 func snapshotPlan() *homelabv1.Plan {
-	return named("snapshot", through(step("snapshot/pve1/k3s-1", "asked for by name; 3 voters, 3 healthy"), "k3s-1"))
+	return namedPlan("snapshot", viaOtherServer(step("snapshot/pve1/k3s-1", "asked for by name; 3 voters, 3 healthy"), "k3s-1"))
 }
 
 func snapshots() *controllerv1.ListSnapshotsResponse {
 	one := func(name, host string, at time.Duration, bytes int64) *homelabv1.Snapshot {
 		return &homelabv1.Snapshot{
-			Name: name, Host: host, Guest: "k3s-1", At: stamped(at), Bytes: bytes, K3SVersion: "v1.35.0+k3s1",
+			Name: name, Host: host, Guest: "k3s-1", At: timestampAgo(at), Bytes: bytes, K3SVersion: "v1.35.0+k3s1",
 			Sha256: "ab12", Path: "/var/lib/hl-agent/snapshots/" + name,
 		}
 	}
@@ -201,7 +201,7 @@ func snapshots() *controllerv1.ListSnapshotsResponse {
 	}
 }
 
-func leftBehind() *controllerv1.OrphansResponse {
+func orphansResponse() *controllerv1.OrphansResponse {
 	fact := func(truth homelabv1.Truth, reason string) *homelabv1.Fact {
 		return &homelabv1.Fact{Truth: truth, Reason: reason}
 	}
@@ -228,15 +228,15 @@ func leftBehind() *controllerv1.OrphansResponse {
 	}
 }
 
-func clearing() *homelabv1.Plan {
+func clearPlan() *homelabv1.Plan {
 	s := step("rollback/pve1/k3s-2", "frees local-zfs:vm-202-disk-0, left by its creation that was cut off at 13:40")
 	s.Vmid = 202
-	return named("clear", s)
+	return namedPlan("clear", s)
 }
 
-// sick is a fleet with every trouble that a guest and a cluster can have.
-func sick() *controllerv1.StatusResponse {
-	s := well()
+// unhealthyStatus is a fleet with every trouble that a guest and a cluster can have.
+func unhealthyStatus() *controllerv1.StatusResponse {
+	s := healthyStatus()
 	host := s.GetHosts()[0]
 	s.Hosts = nil
 	for _, name := range []string{"pve1", "pve2", "pve3"} {
@@ -263,7 +263,7 @@ func sick() *controllerv1.StatusResponse {
 			g.Power = homelabv1.Power_POWER_STOPPED
 			g.Health = controllerv1.Health_HEALTH_UNWELL
 			g.Reason = "stopped (qmstop by root@pam)"
-			g.Since = stamped(4 * time.Minute)
+			g.Since = timestampAgo(4 * time.Minute)
 			g.Signal = "stopped"
 			g.Generation = 3
 			g.Parked = "parked: it was made 3 times in a row and never was well; look why with hlctl why k3s-2, then hlctl resume k3s-2"
@@ -277,7 +277,7 @@ func sick() *controllerv1.StatusResponse {
 			g.Health = controllerv1.Health_HEALTH_UNWELL
 			g.Reason = "guest agent and SSH silent"
 			g.Signal = "silent"
-			g.Since = stamped(26 * time.Hour)
+			g.Since = timestampAgo(26 * time.Hour)
 			g.Policy = "report"
 			g.Adopted = true
 			g.Generation = 0
@@ -288,7 +288,7 @@ func sick() *controllerv1.StatusResponse {
 			g.Power = homelabv1.Power_POWER_STOPPED
 			g.Health = controllerv1.Health_HEALTH_UNWELL
 			g.Reason = "stopped on purpose"
-			g.Since = stamped(time.Minute)
+			g.Since = timestampAgo(time.Minute)
 			g.Signal = "stopped"
 			g.StoppedOnPurpose = true
 			g.ToStart = remediation.Messages([]remediation.Way{remediation.Start.To("to start it", g.GetName())})
@@ -311,12 +311,12 @@ func sick() *controllerv1.StatusResponse {
 	return s
 }
 
-// tales are the stories of guests.
-func tales() map[string]*controllerv1.WhyResponse {
+// whyResponses are the stories of guests.
+func whyResponses() map[string]*controllerv1.WhyResponse {
 	entry := func(ago time.Duration, kind, text string, run int64) *controllerv1.WhyEntry {
-		return &controllerv1.WhyEntry{Time: stamped(ago), Kind: kind, Text: text, Run: run}
+		return &controllerv1.WhyEntry{Time: timestampAgo(ago), Kind: kind, Text: text, Run: run}
 	}
-	guests := sick().GetGuests()
+	guests := unhealthyStatus().GetGuests()
 	healed := proto.CloneOf(guests[0])
 	return map[string]*controllerv1.WhyResponse{
 		"k3s-1": {Now: healed, Entries: []*controllerv1.WhyEntry{

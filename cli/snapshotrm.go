@@ -66,7 +66,7 @@ func removeSnapshots(ctx context.Context, env *command.Env, names []string, o ap
 	if o.dryRun {
 		return env.EndDryRun(removalPlan(going, warnings))
 	}
-	if err := (confirmer{env.Printer, o}).agree(ctx, "Do it?", ""); err != nil {
+	if err := (confirmer{env.Printer, o}).askYesNo(ctx, "Do it?", ""); err != nil {
 		return err
 	}
 

@@ -68,7 +68,7 @@ Exit code 0, whatever it shows.`,
 			}
 
 			return env.Print(snapshotsJSON(resp), func() {
-				showUnknown(env.Terminal, resp.GetUnknown())
+				showUnreachableHosts(env.Terminal, resp.GetUnknown())
 				rows := snapshot.Rows(resp.GetSnapshots(), resp.GetSpecs())
 				if len(rows) == 0 {
 					env.Println("There are no snapshots yet.  " + env.Line(remediation.Snapshot))

@@ -37,11 +37,11 @@ type specFile struct {
 type missingSpecError string
 
 func (e missingSpecError) Error() string {
-	return fmt.Sprintf("there is no file %s; name your Spec with -f %s", string(e), specBeside(string(e)))
+	return fmt.Sprintf("there is no file %s; name your Spec with -f %s", string(e), suggestNearbySpecs(string(e)))
 }
 
-// specBeside suggests the Specs in the folder of a missing file. It returns FILE if there are none.
-func specBeside(missing string) string {
+// suggestNearbySpecs suggests the Specs in the folder of a missing file. It returns FILE if there are none.
+func suggestNearbySpecs(missing string) string {
 	files, _ := filepath.Glob(filepath.Join(filepath.Dir(missing), "*.y*ml"))
 	files = slices.DeleteFunc(files, func(file string) bool {
 		text, _ := textfile.Read(file)
@@ -138,8 +138,8 @@ func readForController(ctx context.Context, term *terminal.Terminal, path string
 	return f.name, f.text, nil
 }
 
-// specFlag adds -f for the Spec's file. A command without arguments also accepts the file as its argument.
-func specFlag(cmd *cobra.Command, file *string) {
+// addSpecFlag adds -f for the Spec's file. A command without arguments also accepts the file as its argument.
+func addSpecFlag(cmd *cobra.Command, file *string) {
 	if none := cmd.Args; none != nil && none(cmd, nil) == nil && none(cmd, []string{"1"}) != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 && !cmd.Flags().Changed("file") {

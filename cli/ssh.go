@@ -44,7 +44,7 @@ func runSSH(ctx context.Context, env *command.Env, guest string, args []string) 
 	}
 	switch {
 	case len(g.GetAddresses()) == 0:
-		return fmt.Errorf("%s has no known address%s; see: hlctl guests show %s", guest, bracketed(g.GetReason()), guest)
+		return fmt.Errorf("%s has no known address%s; see: hlctl guests show %s", guest, parenthesize(g.GetReason()), guest)
 	case len(g.GetHostKeys()) == 0:
 		return fmt.Errorf("the SSH host key of %s is unknown; without SSH: hlctl exec %s -- CMD", guest, guest)
 	}

@@ -28,7 +28,7 @@ type statusDoc struct {
 	// Ending are certificates that should have been renewed by now.
 	Ending []trust.CertificateDoc `json:"ending"`
 	// Kept are the retained system disks that guests had before they were recreated or deleted.
-	Kept []keptDoc `json:"kept"`
+	Kept []retainedDiskDoc `json:"kept"`
 	// Dropped are managed VMs that are no longer in the Spec.
 	Dropped []guestDoc `json:"dropped"`
 	// Problems has the most severe roots first, each followed by the problems below it.
@@ -41,12 +41,12 @@ type statusDoc struct {
 
 // otherSpecDoc is one more Spec in JSON.
 type otherSpecDoc struct {
-	Spec    string      `json:"spec"`
-	Guests  []guestDoc  `json:"guests"`
-	Cluster *clusterDoc `json:"cluster"`
-	Kept    []keptDoc   `json:"kept"`
-	Dropped []guestDoc  `json:"dropped"`
-	Window  *windowDoc  `json:"window,omitempty"`
+	Spec    string            `json:"spec"`
+	Guests  []guestDoc        `json:"guests"`
+	Cluster *clusterDoc       `json:"cluster"`
+	Kept    []retainedDiskDoc `json:"kept"`
+	Dropped []guestDoc        `json:"dropped"`
+	Window  *windowDoc        `json:"window,omitempty"`
 }
 
 func statusCommand(env *command.Env) *cobra.Command {
@@ -77,7 +77,7 @@ Exit code 0, whatever it shows; 1 if no controller responds.`,
 				}
 				problems := problem.Of(resp, env.Now())
 				err = env.Print(statusJSON(resp, problems), statusScreen{env.Terminal, resp, problems}.show)
-				if err != nil || !watch || !sleep.For(cmd.Context(), watchEvery) {
+				if err != nil || !watch || !sleep.For(cmd.Context(), watchInterval) {
 					return err
 				}
 			}
@@ -88,30 +88,30 @@ Exit code 0, whatever it shows; 1 if no controller responds.`,
 	return cmd
 }
 
-// watchEvery is the refresh interval of status --watch.
-const watchEvery = 2 * time.Second
+// watchInterval is the refresh interval of status --watch.
+const watchInterval = 2 * time.Second
 
 func statusJSON(resp *controllerv1.StatusResponse, problems problem.List) statusDoc {
 	doc := statusDoc{
 		Fleet: resp.GetFleet(), At: terminal.TimestampOrNull(resp.GetAt()), Hosts: hosts.Docs(resp.GetHosts()),
 		Guests: guestsJSON(resp.GetGuests()), Dropped: guestsJSON(resp.GetDropped()), Cluster: clusterJSON(resp),
 		Paused: resp.GetPaused(), Run: numberOrNull(resp.GetRun()), Ending: trust.CertificatesJSON(resp.GetEnding()),
-		Kept: keptsJSON(resp), Problems: problemsJSON(problems), Spec: problem.NameAmongSeveral(resp),
+		Kept: retainedDisksJSON(resp), Problems: problemsJSON(problems), Spec: problem.NameAmongSeveral(resp),
 		Window: windowJSON(resp, resp.GetSpecState()),
 	}
 	for _, s := range resp.GetOtherSpecs() {
 		s = problem.WithSpec(resp, s)
 		doc.OtherSpecs = append(doc.OtherSpecs, otherSpecDoc{
-			s.GetSpec(), guestsJSON(s.GetGuests()), clusterJSON(s), keptsJSON(s), guestsJSON(s.GetDropped()), windowJSON(resp, s.GetSpecState()),
+			s.GetSpec(), guestsJSON(s.GetGuests()), clusterJSON(s), retainedDisksJSON(s), guestsJSON(s.GetDropped()), windowJSON(resp, s.GetSpecState()),
 		})
 	}
 	return doc
 }
 
-func keptsJSON(resp *controllerv1.StatusResponse) []keptDoc {
-	docs := []keptDoc{}
+func retainedDisksJSON(resp *controllerv1.StatusResponse) []retainedDiskDoc {
+	docs := []retainedDiskDoc{}
 	for _, k := range resp.GetKept() {
-		docs = append(docs, keptJSON(k))
+		docs = append(docs, retainedDiskJSON(k))
 	}
 	return docs
 }

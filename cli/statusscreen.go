@@ -63,7 +63,7 @@ func (sc statusScreen) show() {
 	}
 	showProblems(sc.term, sc.problems)
 	sc.showFleet()
-	sc.showKept()
+	sc.showRetainedDisks()
 
 	if text, way := problem.PendingUpdates(resp); text != "" {
 		sc.term.Printf("\n%s\n", sc.term.Wrap(text+". "+way.String(), 0))
@@ -89,12 +89,12 @@ func (sc statusScreen) showNewerPatch(s *controllerv1.StatusResponse) {
 	sc.term.Printf("\n%s\n", text)
 }
 
-// showKept prints the old system disks, their sizes, and how to get each back.
-func (sc statusScreen) showKept() {
+// showRetainedDisks prints the old system disks, their sizes, and how to get each back.
+func (sc statusScreen) showRetainedDisks() {
 	var rows [][]terminal.Cell
 	for _, s := range problem.Specs(sc.status) {
 		for _, k := range s.GetKept() {
-			rows = append(rows, keptRow(k))
+			rows = append(rows, retainedDiskRow(k))
 		}
 	}
 	if len(rows) > 0 {
@@ -103,7 +103,7 @@ func (sc statusScreen) showKept() {
 	}
 }
 
-func keptRow(k *homelabv1.KeptDisk) []terminal.Cell {
+func retainedDiskRow(k *homelabv1.KeptDisk) []terminal.Cell {
 	var back, below string
 	switch ways := remediation.Of(k.GetWaysOut()); {
 	case len(ways) == 0:
@@ -112,7 +112,7 @@ func keptRow(k *homelabv1.KeptDisk) []terminal.Cell {
 		back = ways[0].Line()
 	default:
 		back = "blocked (see below)"
-		below = adviceText(k.GetWaysOut())
+		below = fixesText(k.GetWaysOut())
 	}
 
 	return []terminal.Cell{
@@ -129,8 +129,8 @@ func expiryCell(k *homelabv1.KeptDisk, day string) terminal.Cell {
 	return terminal.Plain(day)
 }
 
-// adviceText formats the planner's fixes. Without any, it points to the status.
-func adviceText(ways []*homelabv1.WayOut) string {
+// fixesText formats the planner's fixes. Without any, it points to the status.
+func fixesText(ways []*homelabv1.WayOut) string {
 	if len(ways) == 0 {
 		return remediation.Status.To("see").String()
 	}
@@ -169,7 +169,7 @@ func (sc statusScreen) showFleet() {
 
 		rows = append(rows, []terminal.Cell{
 			terminal.Plain(h.GetName()), {Text: words.HostState(state), Colour: hosts.Colours[state]}, terminal.Plain(since),
-			terminal.Plain(cpu), terminal.Plain(memory), terminal.Plain(guestsOf(resp, h.GetName())),
+			terminal.Plain(cpu), terminal.Plain(memory), terminal.Plain(guestNamesText(resp, h.GetName())),
 		})
 	}
 	if len(rows) == 0 {
@@ -184,7 +184,7 @@ func (sc statusScreen) showFleet() {
 	}
 }
 
-func guestsOf(resp *controllerv1.StatusResponse, host string) string {
+func guestNamesText(resp *controllerv1.StatusResponse, host string) string {
 	var names []string
 	for _, g := range problem.AllGuests(resp) {
 		if g.GetHost() == host {

@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc/rpctest"
 )
 
-// trusting sets up a fleet with a host that is enrolled and one that was revoked.
-func trusting(f *clitest.Fake) {
+// setUpTrustScene sets up a fleet with a host that is enrolled and one that was revoked.
+func setUpTrustScene(f *clitest.Fake) {
 	at := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(clitest.Noon.Add(d)) }
 	const days = 24 * time.Hour
 	cert := func(role, name, serial string, end time.Duration, how string) *controllerv1.CertificateStatus {
@@ -37,7 +37,7 @@ func trusting(f *clitest.Fake) {
 		Revocations: 3,
 	}
 
-	f.Fleet = &controllerv1.StatusResponse{Fleet: "home", Hosts: fleet().GetHosts(), Ending: []*controllerv1.CertificateStatus{
+	f.Fleet = &controllerv1.StatusResponse{Fleet: "home", Hosts: mixedStatus().GetHosts(), Ending: []*controllerv1.CertificateStatus{
 		cert("root", "homelab CA of fleet home", "1a", 300*days, ""), cert("admin", "laptop", "2a", 10*days, "seen"),
 		cert("agent", "pve1", "2b", 10*days, ""), cert("agent", "pve3", "2d", -2*days, ""), cert("controller", "controller-1", "2e", 3*days, ""),
 	}}
@@ -56,7 +56,7 @@ func TestRevokeListsTheGrantsOfAnAdmin(t *testing.T) {
 
 func TestRevokeMentionsTheIssuingCAOfAController(t *testing.T) {
 	r := newRig(t)
-	trusting(r.Fake)
+	setUpTrustScene(r.Fake)
 	ca := &controllerv1.CertificateStatus{Serial: "1b", Role: "issuing", Name: "homelab issuing CA of controller-1 of fleet home"}
 	r.Fake.Trusted.Authorities = append(r.Fake.Trusted.Authorities, ca)
 
@@ -101,7 +101,7 @@ func TestRevokeOfTheOwnCertificateReportsSuccess(t *testing.T) {
 	}
 }
 
-func TestATokenIsForTheProgramOfItsRole(t *testing.T) {
+func TestTokenIsForTheProgramOfItsRole(t *testing.T) {
 	r := newRig(t)
 	clitest.Wants(t, r.Run("token", "create", "pve4"), 0, "| hl-agent enrol --controller 192.0.2.10:8402 --token - && systemctl enable --now hl-agent\n")
 	clitest.Wants(t, r.Run("token", "create", "c2", "--role", "controller"), 0, "| hl-controller enrol --controller 192.0.2.10:8402 --token - --etcd-endpoints https://IP:PORT && systemctl enable --now hl-controller\n", "hlctl hosts add --controller")
@@ -120,7 +120,7 @@ func TestRenewIssuesACertificateWithTheRootKey(t *testing.T) {
 
 	clitest.Fails(t, r.RunWith(t.Context(), strings.NewReader("wrong\n"), nil, "trust", "renew"), "passphrase is wrong")
 	clitest.Succeeds(t, r.RunWith(t.Context(), strings.NewReader("correct horse\n"), nil, "trust", "renew"), "admin@laptop has a new certificate, valid until")
-	trusting(r.Fake)
+	setUpTrustScene(r.Fake)
 	clitest.Succeeds(t, r.Run("trust"))
 
 	// Lost altogether: whose it was has to be said.
@@ -202,7 +202,7 @@ func TestRenewGivesTheRequestedRole(t *testing.T) {
 	clitest.Fails(t, r.Run("trust", "renew", "--role", "controller"), "choose admin or viewer")
 }
 
-func TestHlctlSpeaksToNoControllerThatIsRevoked(t *testing.T) {
+func TestHlctlRefusesARevokedController(t *testing.T) {
 	r := newRig(t)
 	list := func(number int64, serials ...string) *pki.Revocations {
 		revoked := make(map[string]time.Time)
@@ -265,7 +265,7 @@ func TestHlctlSpeaksToNoControllerThatIsRevoked(t *testing.T) {
 	clitest.Wants(t, r.Run("version"), 1, "list of revoked certificates")
 }
 
-func TestHlctlSaysThatItsOwnCertificateEndsSoon(t *testing.T) {
+func TestHlctlWarnsThatItsCertificateExpiresSoon(t *testing.T) {
 	r := newRig(t)
 	const day = 24 * time.Hour
 	for name, c := range map[string]struct {

@@ -56,7 +56,7 @@ func contentOf(t *testing.T, path string) string {
 	return string(data)
 }
 
-func TestAnAccessFolderWorksWhereverItIsUnpacked(t *testing.T) {
+func TestAccessFolderWorksWhereverItIsUnpacked(t *testing.T) {
 	r := ownersRig(t)
 	var err error
 	if r.Revoked, err = r.CA.SignRevocations(3, map[string]time.Time{"abc": time.Now()}, time.Now()); err != nil {
@@ -92,7 +92,7 @@ func TestAnAccessFolderWorksWhereverItIsUnpacked(t *testing.T) {
 	clitest.Fails(t, r.Run("--config", config, "pause"), "viewer@ci may not", "hlctl trust add ci --role admin")
 }
 
-func TestAnAccessHasItsRoleAndLifetime(t *testing.T) {
+func TestAccessHasItsRoleAndLifetime(t *testing.T) {
 	r := ownersRig(t)
 	got := r.Run("trust", "add", "kim", "--role", "admin", "--valid", "10m", "--out", t.TempDir(), "-o", "json")
 	var doc struct {
@@ -110,7 +110,7 @@ func TestAnAccessHasItsRoleAndLifetime(t *testing.T) {
 	clitest.Wants(t, r.Run("--config", doc.Config, "trust"), 0, "warning: the certificate of admin@kim expires on", "hlctl trust add kim --role admin")
 }
 
-func TestAnAccessThatIsRefusedLeavesNoFiles(t *testing.T) {
+func TestRefusedAccessLeavesNoFiles(t *testing.T) {
 	r := ownersRig(t)
 	other, err := pki.NewCA("homelab", time.Hour, time.Now())
 	if err == nil {

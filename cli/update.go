@@ -41,7 +41,7 @@ upgrade to a new major release, or runs Ceph.` + maintenanceExitCodes,
 			q.operation.AcceptsPreliminary = true
 			q.noRestart = noRestart
 			q.outlastsController = true
-			return execute(cmd.Context(), env, q, o)
+			return executeRequest(cmd.Context(), env, q, o)
 		},
 	}
 
@@ -72,7 +72,7 @@ lacks a DKMS module for its next kernel.` + maintenanceExitCodes,
 			q.goal = true
 			q.operation.AcceptsPreliminary = true
 			q.outlastsController = true
-			return execute(cmd.Context(), env, q, o)
+			return executeRequest(cmd.Context(), env, q, o)
 		},
 	}
 

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-func titled(title string, steps ...*homelabv1.Step) *homelabv1.Plan {
+func titledPlan(title string, steps ...*homelabv1.Step) *homelabv1.Plan {
 	return &homelabv1.Plan{Title: title, Digest: title, Steps: steps}
 }
 
@@ -31,9 +31,9 @@ type updateController struct {
 
 func withUpdate(r *rig) *updateController {
 	u := &updateController{goalController: &goalController{Fake: r.Fake}, parts: []*homelabv1.Plan{
-		titled("Update the guests", step("install/pve2/web", "curl")),
-		titled("Update and reboot pve1", hostStep(homelabv1.Action_ACTION_HOST_INSTALL, "pve1"), step("stop/pve1/k3s-1", ""), hostStep(homelabv1.Action_ACTION_REBOOT, "pve1")),
-		titled("Wait for pve1", step("join/pve1/k3s-1", "")),
+		titledPlan("Update the guests", step("install/pve2/web", "curl")),
+		titledPlan("Update and reboot pve1", hostStep(homelabv1.Action_ACTION_HOST_INSTALL, "pve1"), step("stop/pve1/k3s-1", ""), hostStep(homelabv1.Action_ACTION_REBOOT, "pve1")),
+		titledPlan("Wait for pve1", step("join/pve1/k3s-1", "")),
 	}}
 	r.Planned = u.parts[0]
 	r.Planned.Next = &homelabv1.NextPart{Parts: u.parts[1:2], Preview: show.Joined(u.parts[1:2])}
@@ -84,7 +84,7 @@ func (u *updateController) Apply(req *controllerv1.ApplyRequest, stream controll
 
 var updateArgs = []string{"update", "--hosts", "--yes"}
 
-func TestAnUpdateHasOnePlanAndOneSummary(t *testing.T) {
+func TestUpdateHasOnePlanAndOneSummary(t *testing.T) {
 	r := newRig(t)
 	withUpdate(r)
 	got := r.Run(updateArgs...)
@@ -101,17 +101,17 @@ func TestAnUpdateHasOnePlanAndOneSummary(t *testing.T) {
 	clitest.Wants(t, again, 0, "The controller is down", got.Out)
 }
 
-func TestTheSummaryOfAFailedUpdateNamesWhatWasNotReached(t *testing.T) {
+func TestSummaryOfAFailedUpdateNamesWhatWasNotReached(t *testing.T) {
 	r := newRig(t)
 	r.Fails = map[string]string{"install/pve2/web": "no space"}
 	withUpdate(r)
 	clitest.Wants(t, r.Run(updateArgs...), 3, "pve1   skipped  the command stopped before reaching this machine", "\n2 skipped, 1 failed in")
 }
 
-func TestAConnectionThatIsLostBetweenLaterPartsIsNoSuccess(t *testing.T) {
+func TestConnectionLostBetweenLaterPhasesIsNotASuccess(t *testing.T) {
 	r := newRig(t)
 	u := withUpdate(r)
-	u.parts = append(u.parts, titled("Update pve2"))
+	u.parts = append(u.parts, titledPlan("Update pve2"))
 	u.lostAt = "Update pve2"
 	clitest.Wants(t, r.Run(updateArgs...), 1, "So far:\nweb    updated\n", "hlctl runs follow")
 }

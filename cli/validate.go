@@ -48,13 +48,13 @@ Only plan can check what depends on the hosts, such as free capacity for the gue
 
 Exit codes: 0 valid (perhaps with warnings), 1 errors.`,
 		Example: "  hlctl validate -f homelab.yaml\n  hlctl validate -o json | jq '.faults[].message'",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return validate(cmd.Context(), env.Terminal, file) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return validateSpecFile(cmd.Context(), env.Terminal, file) },
 	}
-	specFlag(cmd, &file)
+	addSpecFlag(cmd, &file)
 	return cmd
 }
 
-func validate(ctx context.Context, term *terminal.Terminal, file string) error {
+func validateSpecFile(ctx context.Context, term *terminal.Terminal, file string) error {
 	f, err := readSpec(ctx, term, file)
 	if err != nil {
 		return err

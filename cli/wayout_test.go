@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 )
 
-func TestHlctlTakesEachCommandThatThePlannerAdvises(t *testing.T) {
+func TestHlctlAcceptsEachCommandThatThePlannerAdvises(t *testing.T) {
 	list, err := os.ReadFile("../controller/plan/testdata/commands.txt")
 	if err != nil {
 		t.Fatalf("ReadFile: %v", err)

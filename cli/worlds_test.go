@@ -33,16 +33,16 @@ func note(kind homelabv1.NoteKind, guest, host, text string) *homelabv1.Note {
 	return &homelabv1.Note{Kind: kind, Guest: guest, Host: host, Text: text}
 }
 
-func unchanged(guest, host string) *homelabv1.Note {
+func unchangedNote(guest, host string) *homelabv1.Note {
 	return note(homelabv1.NoteKind_NOTE_KIND_UNCHANGED, guest, host, "healthy")
 }
 
-func silentNote(guest, host string) *homelabv1.Note {
+func unreachableNote(guest, host string) *homelabv1.Note {
 	return note(homelabv1.NoteKind_NOTE_KIND_SKIPPED, guest, host, "host silent since 13:58 (4 min)")
 }
 
-// making are the steps of a guest that is made, from its image on.
-func making(guest, host, join, reason string, after ...string) []*homelabv1.Step {
+// creationSteps are the steps of a guest that is made, from its image on.
+func creationSteps(guest, host, join, reason string, after ...string) []*homelabv1.Step {
 	on := host + "/" + guest
 	return []*homelabv1.Step{
 		step("create/"+on, "VMID 201, 2 CPUs, 2 GiB, 10 GiB on local", "fetch/"+host+"/noble"),
@@ -52,26 +52,26 @@ func making(guest, host, join, reason string, after ...string) []*homelabv1.Step
 	}
 }
 
-// fresh is the plan for a fleet of which there is nothing yet; two guests share
+// newFleetPlan is the plan for a fleet of which there is nothing yet; two guests share
 // a host and its image.
-func fresh() *homelabv1.Plan {
+func newFleetPlan() *homelabv1.Plan {
 	p := &homelabv1.Plan{Digest: "fresh"}
 	p.Steps = append(p.Steps, step("fetch/pve1/noble", "the host does not hold it"))
-	p.Steps = append(p.Steps, making("k3s-1", "pve1", "init", "no cluster is remembered and no server was seen: it is the first")...)
-	p.Steps = append(p.Steps, making("k3s-2", "pve1", "join", "as server, through k3s-1", "init/pve1/k3s-1")...)
+	p.Steps = append(p.Steps, creationSteps("k3s-1", "pve1", "init", "no cluster is remembered and no server was seen: it is the first")...)
+	p.Steps = append(p.Steps, creationSteps("k3s-2", "pve1", "join", "as server, through k3s-1", "init/pve1/k3s-1")...)
 	p.Steps = append(p.Steps, step("fetch/pve2/noble", "the host does not hold it"))
-	p.Steps = append(p.Steps, making("k3s-3", "pve2", "join", "as server, through k3s-1", "join/pve1/k3s-2")...)
+	p.Steps = append(p.Steps, creationSteps("k3s-3", "pve2", "join", "as server, through k3s-1", "join/pve1/k3s-2")...)
 	return p
 }
 
 func healthyPlan() *homelabv1.Plan {
 	return &homelabv1.Plan{Digest: "healthy", Notes: []*homelabv1.Note{
-		unchanged("k3s-1", "pve1"), unchanged("k3s-2", "pve2"), unchanged("k3s-3", "pve3"), unchanged("k3s-4", "pve4"), unchanged("k3s-5", "pve5"),
+		unchangedNote("k3s-1", "pve1"), unchangedNote("k3s-2", "pve2"), unchangedNote("k3s-3", "pve3"), unchangedNote("k3s-4", "pve4"), unchangedNote("k3s-5", "pve5"),
 	}}
 }
 
-// mixed has a little of everything.
-func mixed() *homelabv1.Plan {
+// mixedPlan has a little of everything.
+func mixedPlan() *homelabv1.Plan {
 	return &homelabv1.Plan{
 		Digest: "mixed",
 		Steps: []*homelabv1.Step{
@@ -82,8 +82,8 @@ func mixed() *homelabv1.Plan {
 			step("boot/pve4/k3s-4", "wait until it has booted", "start/pve4/k3s-4"),
 		},
 		Notes: []*homelabv1.Note{
-			unchanged("k3s-1", "pve1"),
-			silentNote("k3s-5", "pve5"),
+			unchangedNote("k3s-1", "pve1"),
+			unreachableNote("k3s-5", "pve5"),
 			note(homelabv1.NoteKind_NOTE_KIND_REFUSED, "k3s-6", "pve2", "bridge vmbr25gbe is not there\n"+
 				"network \"lan\" of host pve2 is mapped to vmbr25gbe; the host has vmbr0 (up), vmbr1 (down)\n"+
 				"nothing was changed; correct hosts.pve2.bridges.lan in homelab.yaml:14, then hlctl plan"),
@@ -94,9 +94,9 @@ func mixed() *homelabv1.Plan {
 	}
 }
 
-// partial is a fleet with one host off.
-func partial() *homelabv1.Plan {
-	p := &homelabv1.Plan{Digest: "partial", Notes: []*homelabv1.Note{unchanged("k3s-1", "pve1"), silentNote("k3s-5", "pve5")}}
+// oneHostOffPlan is a fleet with one host off.
+func oneHostOffPlan() *homelabv1.Plan {
+	p := &homelabv1.Plan{Digest: "partial", Notes: []*homelabv1.Note{unchangedNote("k3s-1", "pve1"), unreachableNote("k3s-5", "pve5")}}
 	p.Steps = []*homelabv1.Step{
 		step("start/pve4/k3s-4", "stopped since 14:02 (qm stop by root@pam)"),
 		step("boot/pve4/k3s-4", "wait until it has booted", "start/pve4/k3s-4"),
@@ -106,23 +106,23 @@ func partial() *homelabv1.Plan {
 
 func yesFact() *homelabv1.Fact { return &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES} }
 
-func stamped(ago time.Duration) *timestamppb.Timestamp {
+func timestampAgo(ago time.Duration) *timestamppb.Timestamp {
 	return timestamppb.New(clitest.Noon.Add(-ago))
 }
 
-// fleet is a status with something of every state. The controller may give a
+// mixedStatus is a status with something of every state. The controller may give a
 // since where the contract wants none; hlctl leaves it out.
-func fleet() *controllerv1.StatusResponse {
+func mixedStatus() *controllerv1.StatusResponse {
 	online := func(name, address string) *homelabv1.HostStatus {
 		return &homelabv1.HostStatus{
-			Name: name, State: homelabv1.HostState_HOST_STATE_ONLINE, Address: address, Version: "v0.1.0", OnlineSince: stamped(75 * time.Hour), ClockOffsetMs: 12,
-			Since: stamped(75 * time.Hour), Observation: &homelabv1.Observation{
+			Name: name, State: homelabv1.HostState_HOST_STATE_ONLINE, Address: address, Version: "v0.1.0", OnlineSince: timestampAgo(75 * time.Hour), ClockOffsetMs: 12,
+			Since: timestampAgo(75 * time.Hour), Observation: &homelabv1.Observation{
 				PveVersion: "9.2.11", MemoryBytes: 31 << 30, MemoryUsedBytes: 9770000000, CpuLoad: 0.12,
 			},
 		}
 	}
 	degraded := online("pve2", "127.9.1.2")
-	degraded.State, degraded.Since, degraded.OnlineSince = homelabv1.HostState_HOST_STATE_DEGRADED, stamped(90*time.Second), nil
+	degraded.State, degraded.Since, degraded.OnlineSince = homelabv1.HostState_HOST_STATE_DEGRADED, timestampAgo(90*time.Second), nil
 	degraded.Reason = "/etc/pve is not quorate"
 	degraded.ClockOffsetMs = -1500
 
@@ -136,7 +136,7 @@ func fleet() *controllerv1.StatusResponse {
 	two := server(2, 202, "k3s-2", "pve2")
 	two.Health = controllerv1.Health_HEALTH_UNWELL
 	two.Reason = "Node k3s-2 is not Ready: kubelet stopped posting node status"
-	two.Since = stamped(12 * time.Minute)
+	two.Since = timestampAgo(12 * time.Minute)
 	two.Signal = "not-ready"
 	two.Policy = "recreate"
 
@@ -172,13 +172,13 @@ func fleet() *controllerv1.StatusResponse {
 
 	return &controllerv1.StatusResponse{
 		Advice: advice(),
-		Fleet:  "homelab", At: stamped(0), Dropped: []*controllerv1.GuestStatus{old},
+		Fleet:  "homelab", At: timestampAgo(0), Dropped: []*controllerv1.GuestStatus{old},
 		Hosts: []*homelabv1.HostStatus{
 			online("pve1", "127.9.1.1"), degraded,
-			{Name: "pve3", State: homelabv1.HostState_HOST_STATE_SILENT, Since: stamped(4 * time.Minute), Address: "127.9.1.3", Version: "v0.1.0", Reason: "last seen well"},
-			{Name: "pve4", State: homelabv1.HostState_HOST_STATE_AGENT_GONE, Since: stamped(26 * time.Hour), Address: "127.9.1.4", Version: "v0.1.0", Reason: "port 8400 refuses"},
-			{Name: "pve5", State: homelabv1.HostState_HOST_STATE_DISABLED, Since: stamped(time.Hour), Address: "127.9.1.5"},
-			{Name: "pve6", State: homelabv1.HostState_HOST_STATE_UNKNOWN, Since: stamped(time.Hour), Address: "127.9.1.6"},
+			{Name: "pve3", State: homelabv1.HostState_HOST_STATE_SILENT, Since: timestampAgo(4 * time.Minute), Address: "127.9.1.3", Version: "v0.1.0", Reason: "last seen well"},
+			{Name: "pve4", State: homelabv1.HostState_HOST_STATE_AGENT_GONE, Since: timestampAgo(26 * time.Hour), Address: "127.9.1.4", Version: "v0.1.0", Reason: "port 8400 refuses"},
+			{Name: "pve5", State: homelabv1.HostState_HOST_STATE_DISABLED, Since: timestampAgo(time.Hour), Address: "127.9.1.5"},
+			{Name: "pve6", State: homelabv1.HostState_HOST_STATE_UNKNOWN, Since: timestampAgo(time.Hour), Address: "127.9.1.6"},
 		},
 		Guests: []*controllerv1.GuestStatus{server(1, 201, "k3s-1", "pve1"), two, three, four, cold},
 		Cluster: &controllerv1.ClusterStatus{
@@ -201,9 +201,9 @@ func fleet() *controllerv1.StatusResponse {
 	}
 }
 
-// well is a fleet with nothing wrong.
-func well() *controllerv1.StatusResponse {
-	s := fleet()
+// healthyStatus is a fleet with nothing wrong.
+func healthyStatus() *controllerv1.StatusResponse {
+	s := mixedStatus()
 	s.Hosts = s.GetHosts()[:1]
 	s.Guests = s.GetGuests()[:1]
 	c := s.GetCluster()
@@ -216,9 +216,9 @@ func well() *controllerv1.StatusResponse {
 	return s
 }
 
-// mute is a fleet whose k3s API does not answer.
-func mute() *controllerv1.StatusResponse {
-	s := well()
+// unreachableAPIStatus is a fleet whose k3s API does not answer.
+func unreachableAPIStatus() *controllerv1.StatusResponse {
+	s := healthyStatus()
 	no := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "no server could be asked"}
 	s.Cluster = &controllerv1.ClusterStatus{Api: no, Etcd: no, Version: "v1.35.0+k3s1"}
 	s.Cluster.Findings = []*controllerv1.ClusterFinding{{Kind: "unknown", Bad: true, Text: "the k3s API does not answer"}}

@@ -95,7 +95,7 @@ func (cl *Client) LoadContext() (Context, error) {
 		return Context{}, err
 	}
 
-	ctx, err := c.pick(cl.Context)
+	ctx, err := c.selectContext(cl.Context)
 	if err != nil {
 		return Context{}, fmt.Errorf("%s: %w", path, err)
 	}
@@ -137,8 +137,8 @@ func BesideFile(file, path string) string {
 	return filepath.Join(filepath.Dir(file), path)
 }
 
-// pick returns the context with that name, or the current context for an empty name.
-func (c Config) pick(name string) (Context, error) {
+// selectContext returns the context with that name, or the current context for an empty name.
+func (c Config) selectContext(name string) (Context, error) {
 	names := strings.Join(slices.Sorted(maps.Keys(c.Contexts)), ", ")
 	if names == "" {
 		return Context{}, fmt.Errorf("no contexts are defined; for example:%s", configExample)

@@ -99,11 +99,11 @@ func (cl *Client) Connect(ctx context.Context) (*Controller, error) {
 
 // ConnectAs returns a controller of the context that answers to these credentials.
 func (c Context) ConnectAs(ctx context.Context, creds *rpc.Credentials) (*Controller, error) {
-	return firstToAnswer(ctx, c, func(ctx context.Context, address string) (*Controller, error) { return Probe(ctx, creds, address) })
+	return connectToFirstAnswering(ctx, c, func(ctx context.Context, address string) (*Controller, error) { return Probe(ctx, creds, address) })
 }
 
-// firstToAnswer probes the controllers, each shortly after the previous one, and returns the first that answers.
-func firstToAnswer(ctx context.Context, c Context, probe func(context.Context, string) (*Controller, error)) (*Controller, error) {
+// connectToFirstAnswering probes the controllers, each shortly after the previous one, and returns the first that answers.
+func connectToFirstAnswering(ctx context.Context, c Context, probe func(context.Context, string) (*Controller, error)) (*Controller, error) {
 	type answer struct {
 		i     int
 		found *Controller
@@ -144,12 +144,12 @@ func firstToAnswer(ctx context.Context, c Context, probe func(context.Context, s
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	return nil, noController(c, errs)
+	return nil, noControllerError(c, errs)
 }
 
-// noController returns why no controller can be used. If all deny the user's certificate for the same reason, it
+// noControllerError returns why no controller can be used. If all deny the user's certificate for the same reason, it
 // gives that reason once.
-func noController(c Context, errs []error) error {
+func noControllerError(c Context, errs []error) error {
 	same := true
 	denied := true
 	var lines []string
@@ -162,7 +162,7 @@ func noController(c Context, errs []error) error {
 	if same && denied {
 		return errs[0]
 	}
-	if !denied && c.notInstalled() {
+	if !denied && c.isMarkedNotInstalled() {
 		return notInstalledError(c)
 	}
 

@@ -25,7 +25,7 @@ func (c Context) MarkNotInstalled() error {
 
 // MarkInstalled removes the mark, if there is one.
 func (c Context) MarkInstalled() error {
-	if !c.notInstalled() {
+	if !c.isMarkedNotInstalled() {
 		return nil
 	}
 	if err := os.Remove(c.markPath()); !errors.Is(err, fs.ErrNotExist) {
@@ -34,7 +34,7 @@ func (c Context) MarkInstalled() error {
 	return nil
 }
 
-func (c Context) notInstalled() bool {
+func (c Context) isMarkedNotInstalled() bool {
 	_, err := os.Stat(c.markPath())
 	return err == nil
 }

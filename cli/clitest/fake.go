@@ -133,7 +133,7 @@ func (f *Fake) Version(_ context.Context, req *controllerv1.VersionRequest) (*co
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
 	// While its service does not run, the one before it answers still.
-	f.version = cmp.Or(f.runs("controller-1"), f.version, "v0.1.0")
+	f.version = cmp.Or(f.controllerVersion("controller-1"), f.version, "v0.1.0")
 	resp := &controllerv1.VersionResponse{Version: f.version, Name: "controller-1"}
 	if f.Revoked.Number() > req.GetRevocations() {
 		resp.Revocations = f.Revoked.PEM()
@@ -204,7 +204,7 @@ func (f *Fake) Apply(req *controllerv1.ApplyRequest, stream controllerv1.Control
 
 	f.Mu.Lock()
 	f.Events = events
-	f.Planned = after(p, sum)
+	f.Planned = planAfterApply(p, sum)
 	f.Kept = append([]*controllerv1.RunRecord{{
 		Run: int64(len(f.Kept) + 1), By: "admin@laptop", State: "done", Summary: sum,
 		Started: timestamppb.New(began), Ended: timestamppb.New(began.Add(sum.GetTook().AsDuration())),
@@ -214,8 +214,8 @@ func (f *Fake) Apply(req *controllerv1.ApplyRequest, stream controllerv1.Control
 	return send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Summary{Summary: sum}})
 }
 
-// after returns the plan once p was carried out.
-func after(p *homelabv1.Plan, sum *homelabv1.Summary) *homelabv1.Plan {
+// planAfterApply returns the plan once p was carried out.
+func planAfterApply(p *homelabv1.Plan, sum *homelabv1.Summary) *homelabv1.Plan {
 	if sum.GetFailed() > 0 {
 		return p
 	}
@@ -337,7 +337,7 @@ func (f *Fake) Status(_ context.Context, req *controllerv1.StatusRequest) (*cont
 	resp := proto.CloneOf(f.Fleet)
 	resp.Paused = f.Paused
 	if len(f.Hosts) > 0 {
-		resp.Hosts = f.seen()
+		resp.Hosts = f.knownHosts()
 	}
 	if !req.GetLooks() {
 		resp.Guests = nil

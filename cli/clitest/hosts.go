@@ -58,9 +58,9 @@ func (r *Rig) Member(name, version string) *onhosttest.Host {
 // SSHTo is where a host is reached, as --ssh says it.
 func SSHTo(h *onhosttest.Host) string { return h.Hostname + "=" + h.Target() }
 
-// seen are the hosts that are known, as their agents say they are now. It is called under
+// knownHosts are the hosts that are known, as their agents say they are now. It is called under
 // the lock.
-func (f *Fake) seen() (list []*homelabv1.HostStatus) {
+func (f *Fake) knownHosts() (list []*homelabv1.HostStatus) {
 	for _, known := range f.Fleet.GetHosts() {
 		list = append(list, proto.CloneOf(known))
 	}
@@ -71,7 +71,7 @@ func (f *Fake) seen() (list []*homelabv1.HostStatus) {
 		counts := true // one whose data was purged is remembered
 		if f.Registry != nil {
 			name = agent.Name
-			counts = f.Registry.counts(agent)
+			counts = f.Registry.hasAgentCertificate(agent)
 		}
 
 		i := slices.IndexFunc(list, func(s *homelabv1.HostStatus) bool { return s.GetName() == name })
@@ -98,9 +98,9 @@ func (f *Fake) seen() (list []*homelabv1.HostStatus) {
 	return list
 }
 
-// runs is the version of the controller of a name that runs on one of the hosts; empty
+// controllerVersion is the version of the controller of a name that runs on one of the hosts; empty
 // for none.
-func (f *Fake) runs(name string) string {
+func (f *Fake) controllerVersion(name string) string {
 	for _, h := range f.Hosts {
 		if c := h.Daemon(onhost.ControllerService); c.Name == name && c.Version != "" {
 			return c.Version

@@ -24,14 +24,14 @@ type Registry struct {
 	mu     sync.Mutex
 	ca     *pki.CA
 	root   string // its hash
-	Made   []*given
+	Made   []*issuedToken
 	Issued []*controllerv1.CertificateStatus
 	// Alone is a controller with a store of its own.
 	Alone bool
 }
 
-// given is a token.
-type given struct {
+// issuedToken is a token.
+type issuedToken struct {
 	status *controllerv1.TokenStatus
 	token  pki.Token
 }
@@ -56,7 +56,7 @@ func (r *Registry) Held(role, name string) (list []*controllerv1.CertificateStat
 	return list
 }
 
-func (r *Registry) create(req *controllerv1.CreateTokenRequest) (*controllerv1.CreateTokenResponse, error) {
+func (r *Registry) createToken(req *controllerv1.CreateTokenRequest) (*controllerv1.CreateTokenResponse, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -80,7 +80,7 @@ func (r *Registry) create(req *controllerv1.CreateTokenRequest) (*controllerv1.C
 		Id: pki.TokenID(pki.SecretHash(token.Secret)), Name: req.GetName(), Role: role, Addresses: req.GetAddresses(), Replace: req.GetReplace(),
 		Created: timestamppb.New(now), Expires: timestamppb.New(now.Add(req.GetTtl().AsDuration())),
 	}
-	r.Made = append(r.Made, &given{s, token})
+	r.Made = append(r.Made, &issuedToken{s, token})
 	return &controllerv1.CreateTokenResponse{Token: token.Text(), Status: s, Enrol: "192.0.2.10:8402"}, nil
 }
 
@@ -93,7 +93,7 @@ func (r *Registry) enrol(text string, key crypto.PublicKey) ([]byte, pki.Token, 
 	if err != nil {
 		return nil, asked, err
 	}
-	i := slices.IndexFunc(r.Made, func(g *given) bool { return g.token.Text() == asked.Text() })
+	i := slices.IndexFunc(r.Made, func(g *issuedToken) bool { return g.token.Text() == asked.Text() })
 	if i < 0 || r.Made[i].status.GetUsed() != nil {
 		return nil, asked, errdefs.Errorf(errdefs.ErrDenied, "the token is not good here")
 	}
@@ -128,13 +128,13 @@ func (r *Registry) enrol(text string, key crypto.PublicKey) ([]byte, pki.Token, 
 	return cert, asked, nil
 }
 
-func (r *Registry) trust() *controllerv1.TrustResponse {
+func (r *Registry) trustResponse() *controllerv1.TrustResponse {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return &controllerv1.TrustResponse{Certificates: slices.Clone(r.Issued)}
 }
 
-func (r *Registry) list() *controllerv1.ListTokensResponse {
+func (r *Registry) listTokens() *controllerv1.ListTokensResponse {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	resp := new(controllerv1.ListTokensResponse)
@@ -154,8 +154,8 @@ func (r *Registry) Texts() (list []string) {
 	return list
 }
 
-// counts says whether an agent has the certificate of its name.
-func (r *Registry) counts(agent onhosttest.Daemon) bool {
+// hasAgentCertificate says whether an agent has the certificate of its name.
+func (r *Registry) hasAgentCertificate(agent onhosttest.Daemon) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.ContainsFunc(r.Held(pki.RoleAgent, agent.Name), func(c *controllerv1.CertificateStatus) bool { return c.GetSerial() == agent.Serial })

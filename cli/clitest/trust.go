@@ -13,7 +13,7 @@ import (
 // Trust tells the certificates of Trusted, or of the registry.
 func (f *Fake) Trust(context.Context, *controllerv1.TrustRequest) (*controllerv1.TrustResponse, error) {
 	if f.Registry != nil {
-		return f.Registry.trust(), nil
+		return f.Registry.trustResponse(), nil
 	}
 	return f.Trusted, nil
 }
@@ -21,7 +21,7 @@ func (f *Fake) Trust(context.Context, *controllerv1.TrustRequest) (*controllerv1
 // ListTokens tells the tokens.
 func (f *Fake) ListTokens(context.Context, *controllerv1.ListTokensRequest) (*controllerv1.ListTokensResponse, error) {
 	if f.Registry != nil {
-		return f.Registry.list(), nil
+		return f.Registry.listTokens(), nil
 	}
 	return &controllerv1.ListTokensResponse{Tokens: f.Tokens}, nil
 }
@@ -29,7 +29,7 @@ func (f *Fake) ListTokens(context.Context, *controllerv1.ListTokensRequest) (*co
 // CreateToken makes a token; pve1 has a certificate already.
 func (f *Fake) CreateToken(_ context.Context, req *controllerv1.CreateTokenRequest) (*controllerv1.CreateTokenResponse, error) {
 	if f.Registry != nil {
-		return f.Registry.create(req)
+		return f.Registry.createToken(req)
 	}
 	if req.GetName() == "pve1" && !req.GetReplace() {
 		return nil, errdefs.Errorf(errdefs.ErrExists, "agent@pve1 has a certificate")

@@ -73,7 +73,7 @@ func (env *Env) Prepare(root *cobra.Command) {
 // Run executes one command line, prints its error, and returns the exit code.
 func (env *Env) Run(ctx context.Context, root *cobra.Command, args []string) int {
 	env.useOwnHelp(root)
-	refuseUnknown(root)
+	rejectUnknownSubcommands(root)
 	root.SetArgs(args)
 
 	sent := tracing.Start(ctx, root.Name(), slog.New(slog.NewTextHandler(env.ErrOut, nil)))
@@ -82,7 +82,7 @@ func (env *Env) Run(ctx context.Context, root *cobra.Command, args []string) int
 	sent()
 
 	if err != nil {
-		if text := env.message(cmd, err); text != "" {
+		if text := env.errorMessage(cmd, err); text != "" {
 			fmt.Fprintln(env.ErrOut, env.WrapLongLines(text))
 		}
 	}
@@ -96,8 +96,8 @@ func (env *Env) Run(ctx context.Context, root *cobra.Command, args []string) int
 // conflictingFlags matches cobra's error for mutually exclusive flags, which has no type.
 var conflictingFlags = regexp.MustCompile(`^if any flags in the group .*; \[(\S+) (\S+)\] were all set$`)
 
-// message returns the text to print for an error, or "" if the command has printed everything.
-func (env *Env) message(cmd *cobra.Command, err error) string {
+// errorMessage returns the text to print for an error, or "" if the command has printed everything.
+func (env *Env) errorMessage(cmd *cobra.Command, err error) string {
 	var faults *faultsError
 	text := strings.TrimSpace(remediation.ForSpec(err, env.Spec).Error())
 	conflict := conflictingFlags.FindStringSubmatch(text)
@@ -107,25 +107,25 @@ func (env *Env) message(cmd *cobra.Command, err error) string {
 	case text == "":
 		return ""
 	case conflict != nil:
-		return env.Guesses.misuse(cmd, "--"+conflict[1]+" and --"+conflict[2]+" cannot be used together")
+		return env.Guesses.usageErrorMessage(cmd, "--"+conflict[1]+" and --"+conflict[2]+" cannot be used together")
 	// cobra checks required flags after PersistentPreRunE.
 	case !env.started, strings.HasPrefix(text, "required flag(s)"):
-		return env.Guesses.misuse(cmd, text)
+		return env.Guesses.usageErrorMessage(cmd, text)
 	case errors.Is(err, context.Canceled):
 		return "interrupted"
 	}
 	return "error: " + text
 }
 
-// refuseUnknown makes a mistyped subcommand a usage error. Without it cobra prints the help
+// rejectUnknownSubcommands makes a mistyped subcommand a usage error. Without it cobra prints the help
 // of the command above, and the exit code is 0.
-func refuseUnknown(root *cobra.Command) {
+func rejectUnknownSubcommands(root *cobra.Command) {
 	for _, group := range root.Commands() {
 		if group.HasSubCommands() && !group.Runnable() {
 			group.Args = cobra.NoArgs
 			group.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 		}
-		refuseUnknown(group)
+		rejectUnknownSubcommands(group)
 	}
 }
 

@@ -22,15 +22,15 @@ var unknownCommand = regexp.MustCompile(`^unknown command "([^"]+)" for `)
 // specVerbs matches the verbs with which other tools change VMs. Here, people edit the Spec instead.
 var specVerbs = regexp.MustCompile(`^(add|create|new|set|edit|change|update|resize|scale|clone|rename|move|migrate)$`)
 
-// misuse returns the message for a usage error of a command.
-func (s Suggestions) misuse(cmd *cobra.Command, text string) string {
+// usageErrorMessage returns the message for a usage error of a command.
+func (s Suggestions) usageErrorMessage(cmd *cobra.Command, text string) string {
 	help := []string{cmd.CommandPath() + " --help"}
 	if m := unknownCommand.FindStringSubmatch(text); m != nil {
 		word := strings.ToLower(m[1])
 		if cmd.Name() == "guests" && specVerbs.MatchString(word) {
 			return "error: " + text + "; guests are described in your Spec\n  edit homelab.yaml, then: hlctl apply"
 		}
-		if meant := s.meant(cmd, word); len(meant) > 0 {
+		if meant := s.forUnknownWord(cmd, word); len(meant) > 0 {
 			text += "; did you mean " + strings.Join(meant, " or ") + "?"
 		} else if named := commandsNamed(cmd, word); len(named) > 0 {
 			// These delete. Their group's help shows them among the gentler ways.
@@ -43,15 +43,15 @@ func (s Suggestions) misuse(cmd *cobra.Command, text string) string {
 	return "error: " + text + "\n  for help: " + strings.Join(help, " or ")
 }
 
-// meant returns what to suggest for an unknown word after a command. A suggestion changes something only if the word
+// forUnknownWord returns what to suggest for an unknown word after a command. A suggestion changes something only if the word
 // says so, or is one slip away from it and means nothing else.
-func (s Suggestions) meant(cmd *cobra.Command, word string) []string {
-	lines := s.otherWordFor(strings.TrimSpace(pathOf(cmd) + " " + word))
+func (s Suggestions) forUnknownWord(cmd *cobra.Command, word string) []string {
+	lines := s.synonymMatches(strings.TrimSpace(pathOf(cmd) + " " + word))
 	if len(lines) == 0 {
-		lines = s.sameWord(cmd, word)
+		lines = s.exactMatches(cmd, word)
 	}
 	if len(lines) == 0 {
-		lines = s.nearWord(cmd, word)
+		lines = s.closestMatches(cmd, word)
 	}
 	for i, line := range lines {
 		lines[i] = cmd.Root().Name() + " " + line
@@ -62,7 +62,7 @@ func (s Suggestions) meant(cmd *cobra.Command, word string) []string {
 	return lines
 }
 
-func (s Suggestions) otherWordFor(typed string) (lines []string) {
+func (s Suggestions) synonymMatches(typed string) (lines []string) {
 	for line, words := range s.OtherWords {
 		if slices.Contains(words, typed) {
 			lines = append(lines, line)
@@ -72,47 +72,47 @@ func (s Suggestions) otherWordFor(typed string) (lines []string) {
 	return lines
 }
 
-// sameWord returns the commands that the word names below cmd. Without any, it returns the reading ones elsewhere: one
+// exactMatches returns the commands that the word names below cmd. Without any, it returns the reading ones elsewhere: one
 // that changes would change something else than the user has named.
-func (s Suggestions) sameWord(cmd *cobra.Command, word string) []string {
+func (s Suggestions) exactMatches(cmd *cobra.Command, word string) []string {
 	named := commandsNamed(cmd, word)
 	if i := slices.IndexFunc(named, func(c *cobra.Command) bool { return c.Parent() == cmd }); i >= 0 {
 		named = named[i : i+1] // it was typed with capitals
 	}
-	if below := among(named, slices.Concat(s.Reading, s.Changing)); len(below) > 0 {
+	if below := pathsInList(named, slices.Concat(s.Reading, s.Changing)); len(below) > 0 {
 		return below
 	}
-	lines := slices.DeleteFunc(s.otherWordFor(word), func(line string) bool { return !slices.Contains(s.Reading, line) })
+	lines := slices.DeleteFunc(s.synonymMatches(word), func(line string) bool { return !slices.Contains(s.Reading, line) })
 	if len(lines) > 0 {
 		return lines
 	}
-	return among(commandsNamed(cmd.Root(), word), s.Reading)
+	return pathsInList(commandsNamed(cmd.Root(), word), s.Reading)
 }
 
-// nearWord returns the subcommands that are spelled most like the word.
-func (s Suggestions) nearWord(cmd *cobra.Command, word string) []string {
-	meansOther := len(commandsNamed(cmd.Root(), word)) > 0 || len(s.otherWordFor(word)) > 0
+// closestMatches returns the subcommands that are spelled most like the word.
+func (s Suggestions) closestMatches(cmd *cobra.Command, word string) []string {
+	meansOther := len(commandsNamed(cmd.Root(), word)) > 0 || len(s.synonymMatches(word)) > 0
 	beginsReading := slices.ContainsFunc(s.Reading, func(path string) bool { return strings.HasPrefix(path, word) })
 
 	for slips := range min(3, len(word)) {
-		near := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool { return distance(word, c.Name()) != slips })
-		if reading := among(near, s.Reading); len(reading) > 0 {
+		near := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool { return editDistance(word, c.Name()) != slips })
+		if reading := pathsInList(near, s.Reading); len(reading) > 0 {
 			return reading
 		}
 		if len(near) > 0 && slips <= 1 {
 			if meansOther || beginsReading {
 				break
 			}
-			return among(near, s.Changing)
+			return pathsInList(near, s.Changing)
 		}
 	}
 
 	begun := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool { return !strings.HasPrefix(c.Name(), word) })
-	return among(begun, s.Reading)
+	return pathsInList(begun, s.Reading)
 }
 
-// among returns the paths of those commands that are in a list.
-func among(cmds []*cobra.Command, list []string) (paths []string) {
+// pathsInList returns the paths of those commands that are in a list.
+func pathsInList(cmds []*cobra.Command, list []string) (paths []string) {
 	for _, c := range cmds {
 		if slices.Contains(list, pathOf(c)) {
 			paths = append(paths, pathOf(c))
@@ -138,8 +138,8 @@ func commandsNamed(c *cobra.Command, name string) (found []*cobra.Command) {
 	return found
 }
 
-// distance counts the slips between two words: a letter that is missing, extra, wrong, or swapped with the next.
-func distance(a, b string) int {
+// editDistance counts the slips between two words: a letter that is missing, extra, wrong, or swapped with the next.
+func editDistance(a, b string) int {
 	d := make([][]int, len(a)+1)
 	for i := range d {
 		d[i] = make([]int, len(b)+1)

@@ -39,13 +39,13 @@ func (env *Env) useOwnHelp(root *cobra.Command) {
 			cmd.Example = "  hlctl help hosts add\n  hlctl help --all"
 			cmd.Flags().BoolVar(&all, "all", false, "also explain each command of a group, and the flags of all commands")
 		case "completion":
-			explainCompletion(cmd)
+			improveCompletionHelp(cmd)
 		}
 	}
 }
 
-// explainCompletion gives cobra's completion commands examples, and removes the sentence that they say twice.
-func explainCompletion(cmd *cobra.Command) {
+// improveCompletionHelp gives cobra's completion commands examples, and removes the sentence that they say twice.
+func improveCompletionHelp(cmd *cobra.Command) {
 	examples := map[string]string{
 		"bash": "  source <(hlctl completion bash)", "zsh": "  source <(hlctl completion zsh)",
 		"fish": "  hlctl completion fish | source", "powershell": "  hlctl completion powershell | Out-String | Invoke-Expression",
@@ -71,14 +71,14 @@ func (env *Env) helpWidth() int {
 // helpPage returns the help of a command. Without all, that of hlctl itself fits one screen, and the flags of all
 // commands are only named.
 func helpPage(cmd *cobra.Command, groups []Group, l layout, all bool) string {
-	parts := []string{l.prose(cmd.Short + "."), "Usage: " + usageOf(cmd)}
+	parts := []string{l.wrapProse(cmd.Short + "."), "Usage: " + usageOf(cmd)}
 	add := func(heading, text string) {
 		if text != "" {
 			parts = append(parts, heading+":\n"+text)
 		}
 	}
 
-	add("Examples", l.examples(cmd.Example))
+	add("Examples", l.formatExamples(cmd.Example))
 	switch {
 	case cmd.HasParent() || len(groups) == 0:
 		add("Commands", commandList(cmd, cmd.Commands(), l))
@@ -87,8 +87,8 @@ func helpPage(cmd *cobra.Command, groups []Group, l layout, all bool) string {
 			add("Commands to "+g.Title, commandList(cmd, g.commands(cmd), l))
 		}
 	default:
-		add("Commands", overview(groups, l))
-		more := l.prose("Help for one command: hlctl help COMMAND") + "\n" + l.prose("All commands, flags and exit codes: hlctl help --all")
+		add("Commands", groupOverview(groups, l))
+		more := l.wrapProse("Help for one command: hlctl help COMMAND") + "\n" + l.wrapProse("All commands, flags and exit codes: hlctl help --all")
 		return strings.Join(append(parts, more), "\n\n") + "\n"
 	}
 
@@ -99,16 +99,16 @@ func helpPage(cmd *cobra.Command, groups []Group, l layout, all bool) string {
 			own.AddFlag(f)
 		}
 	})
-	add("Flags", l.flags(own))
+	add("Flags", l.formatFlags(own))
 	if all {
-		add("Flags of all commands", l.flags(global))
+		add("Flags of all commands", l.formatFlags(global))
 	} else {
 		var names []string
 		global.VisitAll(func(f *pflag.Flag) { names = append(names, "--"+f.Name) })
-		parts = append(parts, l.prose("Flags of all commands: "+strings.Join(names, ", ")))
+		parts = append(parts, l.wrapProse("Flags of all commands: "+strings.Join(names, ", ")))
 	}
 
-	if details := l.prose(cmd.Long); details != "" {
+	if details := l.wrapProse(cmd.Long); details != "" {
 		parts = append(parts, details)
 	}
 	return strings.Join(parts, "\n\n") + "\n"
@@ -138,11 +138,11 @@ func commandList(parent *cobra.Command, cmds []*cobra.Command, l layout) string 
 	for _, cmd := range slices.DeleteFunc(slices.Clone(cmds), func(c *cobra.Command) bool { return c.Hidden }) {
 		rows = append(rows, row{strings.TrimPrefix(cmd.CommandPath(), parent.CommandPath()+" "), cmd.Short})
 	}
-	return l.table(rows)
+	return l.formatTable(rows)
 }
 
-// overview returns a row for each group, with only the names of its commands.
-func overview(groups []Group, l layout) string {
+// groupOverview returns a row for each group, with only the names of its commands.
+func groupOverview(groups []Group, l layout) string {
 	const keepTogether = "\x00" // for the space in "hosts add"
 	var rows []row
 	for _, g := range groups {
@@ -152,5 +152,5 @@ func overview(groups []Group, l layout) string {
 		}
 		rows = append(rows, row{"to " + g.Title + ":", strings.Join(names, ", ")})
 	}
-	return strings.ReplaceAll(l.table(rows), keepTogether, " ")
+	return strings.ReplaceAll(l.formatTable(rows), keepTogether, " ")
 }

@@ -24,20 +24,20 @@ func layoutFor(width int) layout { return layout{&terminal.Terminal{Columns: wid
 // row is a label and its explanation.
 type row struct{ label, text string }
 
-func (l layout) table(rows []row) string {
+func (l layout) formatTable(rows []row) string {
 	width := 0
 	for _, r := range rows {
 		width = max(width, len(r.label))
 	}
 	var lines []string
 	for _, r := range rows {
-		lines = append(lines, l.beside("  "+r.label+strings.Repeat(" ", width-len(r.label)+2), r.text))
+		lines = append(lines, l.labelWithText("  "+r.label+strings.Repeat(" ", width-len(r.label)+2), r.text))
 	}
 	return strings.Join(lines, "\n")
 }
 
-// beside returns a padded label with its text.
-func (l layout) beside(label, text string) string {
+// labelWithText returns a padded label with its text.
+func (l layout) labelWithText(label, text string) string {
 	if l.Columns-len(label) < leastRoom && strings.TrimSpace(label) != "" {
 		return strings.TrimRight(label, " ") + "\n" + strings.Repeat(" ", belowLabel) + l.Wrap(text, belowLabel)
 	}
@@ -47,19 +47,19 @@ func (l layout) beside(label, text string) string {
 // labelled splits an indented line after its last gap of two spaces, or else after its number or its indentation.
 var labelled = regexp.MustCompile(`^( +\S.*  +| +\d\. | +)(\S.*)$`)
 
-func (l layout) flags(flags *pflag.FlagSet) string {
+func (l layout) formatFlags(flags *pflag.FlagSet) string {
 	var lines []string
 	for line := range strings.SplitSeq(flags.FlagUsages(), "\n") {
 		if m := labelled.FindStringSubmatch(line); m != nil {
-			lines = append(lines, l.beside(m[1], m[2]))
+			lines = append(lines, l.labelWithText(m[1], m[2]))
 		}
 	}
 	return strings.Join(lines, "\n")
 }
 
-// prose rewraps a text. A paragraph is one run of lines that are not indented. An indented line is a row, or
+// wrapProse rewraps a text. A paragraph is one run of lines that are not indented. An indented line is a row, or
 // continues one if it is indented more and has no label.
-func (l layout) prose(text string) string {
+func (l layout) wrapProse(text string) string {
 	var rows []row
 	for line := range strings.SplitSeq(strings.Trim(text, "\n"), "\n") {
 		next := row{text: line}
@@ -78,7 +78,7 @@ func (l layout) prose(text string) string {
 		if r.isTyped() {
 			lines = append(lines, r.label+r.text)
 		} else {
-			lines = append(lines, l.beside(r.label, r.text))
+			lines = append(lines, l.labelWithText(r.label, r.text))
 		}
 	}
 	return strings.Join(lines, "\n")
@@ -99,8 +99,8 @@ var typed = regexp.MustCompile(`^(#|echo |source |hlctl )`)
 
 func (r row) isTyped() bool { return r.label == "  " && typed.MatchString(r.text) }
 
-// examples returns the commands as they are. If a comment does not fit beside its command, all comments go above.
-func (l layout) examples(text string) string {
+// formatExamples returns the commands as they are. If a comment does not fit beside its command, all comments go above.
+func (l layout) formatExamples(text string) string {
 	fits := true
 	var lines []string
 	for line := range strings.SplitSeq(text, "\n") {

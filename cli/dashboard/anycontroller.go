@@ -12,15 +12,15 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// anyController is a connection that fails over between controllers. When its controller stops answering, the next
+// failoverController is a connection that fails over between controllers. When its controller stops answering, the next
 // call connects again, because pages may stay open longer than a controller runs.
-type anyController struct {
+type failoverController struct {
 	connect func(context.Context) (*client.Controller, error)
 	mu      sync.Mutex
 	conn    *client.Controller // nil after the controller was lost
 }
 
-func (a *anyController) current(ctx context.Context) (*client.Controller, error) {
+func (a *failoverController) current(ctx context.Context) (*client.Controller, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.conn != nil {
@@ -33,15 +33,15 @@ func (a *anyController) current(ctx context.Context) (*client.Controller, error)
 	return found, err
 }
 
-func (a *anyController) open(ctx context.Context) error {
+func (a *failoverController) open(ctx context.Context) error {
 	_, err := a.current(ctx)
 	return err
 }
 
-// check drops the connection if the controller no longer answers, and returns err. ErrUnavailable alone does not
+// dropIfUnreachable drops the connection if the controller no longer answers, and returns err. ErrUnavailable alone does not
 // prove that, because a controller also returns it about hosts. Dropping a working connection would stop the runs
 // that it started.
-func (a *anyController) check(c *client.Controller, err error) error {
+func (a *failoverController) dropIfUnreachable(c *client.Controller, err error) error {
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		return err
 	}
@@ -61,7 +61,7 @@ func (a *anyController) check(c *client.Controller, err error) error {
 	return err
 }
 
-func (a *anyController) close() {
+func (a *failoverController) close() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.conn != nil {
@@ -71,20 +71,20 @@ func (a *anyController) close() {
 }
 
 // Invoke implements grpc.ClientConnInterface.
-func (a *anyController) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+func (a *failoverController) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	c, err := a.current(ctx)
 	if err != nil {
 		return err
 	}
-	return a.check(c, c.Conn.Invoke(ctx, method, args, reply, opts...))
+	return a.dropIfUnreachable(c, c.Conn.Invoke(ctx, method, args, reply, opts...))
 }
 
 // NewStream implements grpc.ClientConnInterface.
-func (a *anyController) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (a *failoverController) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	c, err := a.current(ctx)
 	if err != nil {
 		return nil, err
 	}
 	stream, err := c.Conn.NewStream(ctx, desc, method, opts...)
-	return stream, a.check(c, err)
+	return stream, a.dropIfUnreachable(c, err)
 }

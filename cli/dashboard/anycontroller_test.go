@@ -33,7 +33,7 @@ func TestDashboardFailsOverToAnotherController(t *testing.T) {
 	second := &fakeConn{}
 	next := []*fakeConn{first, second}
 	closed := 0
-	a := &anyController{connect: func(context.Context) (*client.Controller, error) {
+	a := &failoverController{connect: func(context.Context) (*client.Controller, error) {
 		conn := next[0]
 		next = next[1:]
 		return &client.Controller{ControllerServiceClient: controllerv1.NewControllerServiceClient(conn), Conn: conn, Close: func() { closed++ }}, nil

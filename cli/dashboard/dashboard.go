@@ -57,7 +57,7 @@ dashboard on your network (the web section of its configuration).`,
 		Example: "  hlctl dashboard\n  hlctl dashboard -f homelab.yaml\n  hlctl dashboard --port 8480 --no-browser\n  hlctl dashboard --invite viewer --name tablet",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.invite != "" {
-				return invite(cmd.Context(), env, o.invite, o.name)
+				return printInvitation(cmd.Context(), env, o.invite, o.name)
 			}
 			return serve(cmd.Context(), env, o)
 		},
@@ -79,7 +79,7 @@ func serve(ctx context.Context, env *command.Env, o options) error {
 	if err != nil {
 		return err
 	}
-	calls := &anyController{connect: env.Connect}
+	calls := &failoverController{connect: env.Connect}
 	if err := calls.open(ctx); err != nil {
 		return err
 	}

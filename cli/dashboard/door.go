@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 )
 
-// door admits only the user who started the dashboard. Every user of this machine can reach a loopback port, and so
+// sessionGuard admits only the user who started the dashboard. Every user of this machine can reach a loopback port, and so
 // can web sites, through that user's browser.
-type door struct {
+type sessionGuard struct {
 	host string // 127.0.0.1:PORT
 	next http.Handler
 	// token is in the printed URL. once is in the URL that the browser is started with. Other users can see that
@@ -20,21 +20,21 @@ type door struct {
 	session     string // the cookie's value
 }
 
-func newDoor(host string, next http.Handler) *door {
-	return &door{host: host, next: next, token: rand.Text(), once: rand.Text(), session: rand.Text()}
+func newDoor(host string, next http.Handler) *sessionGuard {
+	return &sessionGuard{host: host, next: next, token: rand.Text(), once: rand.Text(), session: rand.Text()}
 }
 
-func (d *door) url(token string) string { return "http://" + d.host + "/?token=" + token }
+func (d *sessionGuard) url(token string) string { return "http://" + d.host + "/?token=" + token }
 
-// cookie returns the cookie's name. The name includes the port, because browsers send cookies to all ports of a
+// cookieName returns the cookie's name. The name includes the port, because browsers send cookies to all ports of a
 // host.
-func (d *door) cookie() string {
+func (d *sessionGuard) cookieName() string {
 	_, port, _ := strings.Cut(d.host, ":")
 	return "homelab-" + port
 }
 
 // ServeHTTP implements http.Handler.
-func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (d *sessionGuard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	origin := r.Header.Get("Origin")
 	switch token := r.URL.Query().Get("token"); {
 	case r.Host != d.host:
@@ -43,16 +43,16 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case origin != "" && origin != "http://"+d.host:
 		refuse(w, "Requests from other web sites are not allowed.")
 	case r.Method == http.MethodGet && r.URL.Path == "/" && token != "":
-		if !same(token, d.token) && !(same(token, d.once) && d.used.CompareAndSwap(false, true)) {
+		if !constantTimeEqual(token, d.token) && !(constantTimeEqual(token, d.once) && d.used.CompareAndSwap(false, true)) {
 			refuse(w, "This URL is no longer valid. Open the URL that hlctl dashboard printed.")
 			return
 		}
-		http.SetCookie(w, &http.Cookie{Name: d.cookie(), Value: d.session, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode})
+		http.SetCookie(w, &http.Cookie{Name: d.cookieName(), Value: d.session, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode})
 		w.Header().Set("Referrer-Policy", "same-origin")
 		w.Header().Set("Cache-Control", "no-store")
 		http.Redirect(w, r, "/", http.StatusSeeOther)
 	default:
-		if c, err := r.Cookie(d.cookie()); err != nil || !same(c.Value, d.session) {
+		if c, err := r.Cookie(d.cookieName()); err != nil || !constantTimeEqual(c.Value, d.session) {
 			refuse(w, "Open the address that hlctl dashboard printed.")
 			return
 		}
@@ -65,4 +65,6 @@ func refuse(w http.ResponseWriter, text string) {
 	http.Error(w, text, http.StatusForbidden)
 }
 
-func same(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
+func constantTimeEqual(a, b string) bool {
+	return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1
+}

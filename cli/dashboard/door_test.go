@@ -49,7 +49,7 @@ func TestDashboardAdmitsOnlyItsOwnSession(t *testing.T) {
 		{name: "without a cookie", url: "http://" + host + "/runs", headers: nil, code: http.StatusForbidden},
 		{
 			name: "another cookie", url: "http://" + host + "/runs",
-			headers: []string{"Cookie", d.cookie() + "=x"}, code: http.StatusForbidden,
+			headers: []string{"Cookie", d.cookieName() + "=x"}, code: http.StatusForbidden,
 		},
 		{
 			name: "another name for this address", url: "http://example.org:8480/runs",

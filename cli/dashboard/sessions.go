@@ -31,8 +31,8 @@ func sessionJSON(s *controllerv1.SessionStatus) sessionDoc {
 	}
 }
 
-// invite prints a link for another browser, and its QR code.
-func invite(ctx context.Context, env *command.Env, role, name string) error {
+// printInvitation prints a link for another browser, and its QR code.
+func printInvitation(ctx context.Context, env *command.Env, role, name string) error {
 	resp, err := command.Ask(ctx, env, client.Controller.CreateSession, &controllerv1.CreateSessionRequest{Role: role, Name: name})
 	if err != nil {
 		return err

@@ -41,7 +41,7 @@ func (s apiSource) config(ctx context.Context, guest resource) ([]byte, error) {
 	}
 	text, err := parse.FileOfPending(data)
 	if err != nil {
-		return nil, notJSON(topic(path), err)
+		return nil, notJSONError(topic(path), err)
 	}
 	return text, nil
 }

@@ -34,10 +34,10 @@ type dialer func(ctx context.Context, network, address string) (net.Conn, error)
 // Listening returns the addresses that answer on port 6443, in their order. It only connects and starts a TLS
 // handshake, and does not trust the certificate that it gets.
 func Listening(ctx context.Context, addresses []netip.Addr) []Answer {
-	return listening(ctx, (&net.Dialer{}).DialContext, addresses)
+	return probeAddresses(ctx, (&net.Dialer{}).DialContext, addresses)
 }
 
-func listening(ctx context.Context, dial dialer, addresses []netip.Addr) []Answer {
+func probeAddresses(ctx context.Context, dial dialer, addresses []netip.Addr) []Answer {
 	var distinct []netip.Addr
 	for _, a := range addresses {
 		if len(distinct) < maxAddresses && !slices.Contains(distinct, a) {
@@ -52,7 +52,7 @@ func listening(ctx context.Context, dial dialer, addresses []netip.Addr) []Answe
 		all.Go(func() {
 			slots <- struct{}{}
 			defer func() { <-slots }()
-			found[i] = answer(ctx, dial, a)
+			found[i] = probeAddress(ctx, dial, a)
 		})
 	}
 	all.Wait()
@@ -69,7 +69,7 @@ func listening(ctx context.Context, dial dialer, addresses []netip.Addr) []Answe
 // errSeen aborts the handshake once the certificate has arrived.
 var errSeen = errors.New("seen")
 
-func answer(ctx context.Context, dial dialer, a netip.Addr) *Answer {
+func probeAddress(ctx context.Context, dial dialer, a netip.Addr) *Answer {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	conn, err := dial(ctx, "tcp", net.JoinHostPort(a.String(), strconv.Itoa(apiPort)))

@@ -33,8 +33,8 @@ type Skipped struct {
 // three workers.
 const parallelNodes = 2
 
-// member is an entry of /cluster/status: the cluster itself, or a node.
-type member struct {
+// clusterStatusEntry is an entry of /cluster/status: the cluster itself, or a node.
+type clusterStatusEntry struct {
 	Type    string `json:"type"`
 	Name    string `json:"name"`
 	IP      string `json:"ip"`
@@ -44,9 +44,9 @@ type member struct {
 }
 
 // membership returns the cluster's entry, which is nil for a standalone host, and the nodes sorted by name.
-func (o outputs) membership() (cluster *member, nodes []member, err error) {
-	var all []member
-	if err := o.decode(members, &all); err != nil {
+func (o outputs) membership() (cluster *clusterStatusEntry, nodes []clusterStatusEntry, err error) {
+	var all []clusterStatusEntry
+	if err := o.decode(clusterStatus, &all); err != nil {
 		return nil, nil, err
 	}
 	for _, m := range all {
@@ -57,25 +57,25 @@ func (o outputs) membership() (cluster *member, nodes []member, err error) {
 			nodes = append(nodes, m)
 		}
 	}
-	slices.SortStableFunc(nodes, func(a, b member) int { return strings.Compare(a.Name, b.Name) })
-	return cluster, slices.CompactFunc(nodes, func(a, b member) bool { return a.Name == b.Name }), nil
+	slices.SortStableFunc(nodes, func(a, b clusterStatusEntry) int { return strings.Compare(a.Name, b.Name) })
+	return cluster, slices.CompactFunc(nodes, func(a, b clusterStatusEntry) bool { return a.Name == b.Name }), nil
 }
 
 // askCluster returns the answers that all nodes share, and the name of the node that gave them.
 func askCluster(ctx context.Context, from source) (out outputs, local string, err error) {
 	out = outputs{}
-	if err := out.ask(ctx, from, "", members); err != nil {
+	if err := out.fetchTopics(ctx, from, "", clusterStatus); err != nil {
 		return nil, "", err
 	}
 	_, nodes, err := out.membership()
 	if err != nil {
 		return nil, "", err
 	}
-	i := slices.IndexFunc(nodes, func(n member) bool { return n.Local == 1 })
+	i := slices.IndexFunc(nodes, func(n clusterStatusEntry) bool { return n.Local == 1 })
 	if i < 0 {
-		return nil, "", fmt.Errorf("not a Proxmox VE host: %s does not list this machine", members)
+		return nil, "", fmt.Errorf("not a Proxmox VE host: %s does not list this machine", clusterStatus)
 	}
-	return out, nodes[i].Name, out.ask(ctx, from, "", resources)
+	return out, nodes[i].Name, out.fetchTopics(ctx, from, "", resources)
 }
 
 // inspectCluster reads all nodes, and skips those that fail.
@@ -93,7 +93,7 @@ func inspectCluster(ctx context.Context, from source, hidden Hidden) (*Cluster, 
 	for i, n := range nodes {
 		g.Go(func() error {
 			if n.Online == 1 || n.Local == 1 {
-				hosts[i], errs[i] = inspect(ctx, from, n.Name, out)
+				hosts[i], errs[i] = inspectNode(ctx, from, n.Name, out)
 			} else {
 				errs[i] = errors.New("the host is offline")
 			}
@@ -109,7 +109,7 @@ func inspectCluster(ctx context.Context, from source, hidden Hidden) (*Cluster, 
 			errs[i] = fmt.Errorf("%s: %w", Sanitize(nodes[i].Name), errs[i])
 			continue
 		}
-		h.hide(hidden)
+		h.noteHidden(hidden)
 		c.Hosts = append(c.Hosts, h)
 	}
 
@@ -119,8 +119,8 @@ func inspectCluster(ctx context.Context, from source, hidden Hidden) (*Cluster, 
 	return c, ctx.Err()
 }
 
-// members reads the name of the node in a Spec, and its Proxmox cluster.
-func (o outputs) members(h *Host) error {
+// parseMembership reads the name of the node in a Spec, and its Proxmox cluster.
+func (o outputs) parseMembership(h *Host) error {
 	h.Name = strings.ToLower(h.NodeName)
 	if !nameForm.MatchString(h.NodeName) || !spec.IsName(h.Name) {
 		return fmt.Errorf("the host name %q is not allowed in a Spec", Sanitize(h.NodeName))
@@ -135,7 +135,7 @@ func (o outputs) members(h *Host) error {
 
 	for _, n := range nodes {
 		address, _ := netip.ParseAddr(n.IP)
-		if address.Zone() != "" || !reachable(address) {
+		if address.Zone() != "" || !isReachableAddress(address) {
 			address = netip.Addr{}
 		}
 		switch {

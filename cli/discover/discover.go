@@ -25,12 +25,12 @@ import (
 type topic string
 
 const (
-	members   topic = "/cluster/status"
-	resources topic = "/cluster/resources?type=vm"
-	status    topic = "/nodes/NODE/status"
-	network   topic = "/nodes/NODE/network"
-	vnets     topic = "/nodes/NODE/network?type=any_bridge"
-	storage   topic = "/nodes/NODE/storage"
+	clusterStatus topic = "/cluster/status"
+	resources     topic = "/cluster/resources?type=vm"
+	status        topic = "/nodes/NODE/status"
+	network       topic = "/nodes/NODE/network"
+	vnets         topic = "/nodes/NODE/network?type=any_bridge"
+	storage       topic = "/nodes/NODE/storage"
 	// Only a shell on the host can ask the kernel. Without these topics, the networks come from the host's
 	// configuration only.
 	addresses topic = "ip -j addr"
@@ -57,7 +57,7 @@ type source interface {
 // outputs holds the answers about one node.
 type outputs map[topic][]byte
 
-func (o outputs) ask(ctx context.Context, from source, node string, topics ...topic) (err error) {
+func (o outputs) fetchTopics(ctx context.Context, from source, node string, topics ...topic) (err error) {
 	for _, t := range topics {
 		if o[t], err = from.get(ctx, strings.Replace(string(t), "NODE", node, 1)); err != nil {
 			return err
@@ -66,19 +66,19 @@ func (o outputs) ask(ctx context.Context, from source, node string, topics ...to
 	return nil
 }
 
-// inspect reads one node. shared holds the answers that the caller has already.
-func inspect(ctx context.Context, from source, node string, shared outputs) (*Host, error) {
+// inspectNode reads one node. shared holds the answers that the caller has already.
+func inspectNode(ctx context.Context, from source, node string, shared outputs) (*Host, error) {
 	// The agent that hlctl installs can add the content snippets to a storage.
 	h := &Host{Observation: &homelabv1.Observation{NodeName: node, VmsKnown: fact.Yes(""), AllowsContent: true}}
 	out := maps.Clone(shared)
-	if err := out.members(h); err != nil {
+	if err := out.parseMembership(h); err != nil {
 		return nil, err
 	}
 
-	if err := out.ask(ctx, from, node, status, network, vnets, storage); err != nil {
+	if err := out.fetchTopics(ctx, from, node, status, network, vnets, storage); err != nil {
 		return nil, err
 	}
-	for _, read := range []func(*Host) error{out.status, out.storages, out.networks} {
+	for _, read := range []func(*Host) error{out.parseStatus, out.parseStorages, out.parseNetworks} {
 		if err := read(h); err != nil {
 			return nil, err
 		}

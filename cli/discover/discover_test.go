@@ -157,7 +157,7 @@ func TestConfigurationsOfTheRealProgramAreRead(t *testing.T) {
 			continue
 		}
 		seen++
-		g := vm(resource{VMID: 100}, parse.VM([]byte(r.After.Conf)), nil)
+		g := describeVM(resource{VMID: 100}, parse.VM([]byte(r.After.Conf)), nil)
 		if g.GetCpus() < 1 && !strings.Contains(r.After.Conf, "cores: 9999\n") {
 			t.Errorf("%s: CPUs = %d, want at least 1", name, g.GetCpus())
 		}
@@ -170,10 +170,10 @@ func TestConfigurationsOfTheRealProgramAreRead(t *testing.T) {
 	}
 }
 
-func TestAVMHasItsCurrentSizeAndTheHardwareOfItsNextStart(t *testing.T) {
+func TestVMHasItsCurrentSizeAndTheHardwareOfItsNextStart(t *testing.T) {
 	c := parse.VM([]byte("#a note%0Ahl1%3Ahome%3Ak3s-1%3A2%3Aabc\ncores: 9\ncores: 2\nsockets: 2\nargs: -name\tcafé\x1b\u2028x\n" +
 		"net10: e1000=BC:24:11:00:00:0a,bridge=vmbr1\nipconfig10: ip=192.0.2.8/24\nnet2: virtio=BC:24:11:00:00:02,bridge=vmbr0\n\n[PENDING]\nmemory: 1024\n[snap]\nvcpus: 1\n"))
-	got := vm(resource{VMID: 7, Name: "there"}, c, map[string]netip.Addr{"BC:24:11:00:00:02": netip.MustParseAddr("192.0.2.7")})
+	got := describeVM(resource{VMID: 7, Name: "there"}, c, map[string]netip.Addr{"BC:24:11:00:00:02": netip.MustParseAddr("192.0.2.7")})
 
 	if want := "there"; got.GetName() != want {
 		t.Errorf("name = %q, want %q", got.GetName(), want)
@@ -301,7 +301,7 @@ func TestAPIProbeSendsOnlyATLSHello(t *testing.T) {
 		}
 
 		began := time.Now()
-		got := listening(t.Context(), dial, []netip.Addr{at("192.0.2.3"), at("192.0.2.1"), at("192.0.2.9"), at("192.0.2.2"), at("192.0.2.4"), at("192.0.2.1")})
+		got := probeAddresses(t.Context(), dial, []netip.Addr{at("192.0.2.3"), at("192.0.2.1"), at("192.0.2.9"), at("192.0.2.2"), at("192.0.2.4"), at("192.0.2.1")})
 		want := []Answer{{Address: at("192.0.2.3")}, {Address: at("192.0.2.1"), K3s: true}, {Address: at("192.0.2.2")}, {Address: at("192.0.2.4")}}
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("listening = %+v, want %+v", got, want)
@@ -340,7 +340,7 @@ func TestOpenVSwitchAndVNetsAreBridges(t *testing.T) {
 		{Bridge: "vmbr0", VLAN: 50, Subnet: netip.MustParsePrefix("192.0.2.0/24")},
 	}
 
-	if err := out.networks(&h); err != nil {
+	if err := out.parseNetworks(&h); err != nil {
 		t.Fatalf("networks: %v", err)
 	}
 	if !reflect.DeepEqual(h.Nets(), want) {
@@ -353,7 +353,7 @@ func TestWithoutTheKernelOnlyActiveBridgesCountAndDHCPIsNamed(t *testing.T) {
 	h := Host{Observation: &homelabv1.Observation{}}
 	want := []string{"bridge vmbr0 gets its address by DHCP, which only --from-hosts can read", "bridge vmbr1 is configured, but not active"}
 
-	if err := out.networks(&h); err != nil {
+	if err := out.parseNetworks(&h); err != nil {
 		t.Fatalf("networks: %v", err)
 	}
 	if len(h.Bridges) != 1 || h.Bridges[0].GetName() != "vmbr0" {

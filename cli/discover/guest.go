@@ -21,25 +21,25 @@ func (h *Host) addGuests(own []resource, configs []*parse.Config, seen map[strin
 		switch c := configs[i]; {
 		case c == nil:
 		case r.Type == kindContainer:
-			h.Containers = append(h.Containers, container(int(r.VMID), r.Name, c))
+			h.Containers = append(h.Containers, describeContainer(int(r.VMID), r.Name, c))
 		default:
-			h.Vms = append(h.Vms, vm(r, c, seen))
+			h.Vms = append(h.Vms, describeVM(r, c, seen))
 		}
 	}
 }
 
-// vm describes a VM. Its addresses are the static ones of its configuration, and those at which the host has seen it.
-func vm(r resource, c *parse.Config, seen map[string]netip.Addr) *homelabv1.VirtualMachine {
+// describeVM describes a VM. Its addresses are the static ones of its configuration, and those at which the host has seen it.
+func describeVM(r resource, c *parse.Config, seen map[string]netip.Addr) *homelabv1.VirtualMachine {
 	for _, section := range []parse.Section{c.Main, c.Pending} {
 		for key, value := range section.Keys {
-			section.Keys[key] = printable(value)
+			section.Keys[key] = replaceUnprintable(value)
 		}
 	}
 
 	vm := &homelabv1.VirtualMachine{
-		Vmid: int32(r.VMID), Name: Sanitize(cmp.Or(c.Name(), r.Name)), Uuid: c.UUID(), Mark: printable(c.Mark()),
+		Vmid: int32(r.VMID), Name: Sanitize(cmp.Or(c.Name(), r.Name)), Uuid: c.UUID(), Mark: replaceUnprintable(c.Mark()),
 		Template: c.Template(), HalfBuilt: c.HalfBuilt() || c.CloneBegun(), Onboot: c.OnBoot(),
-		Cpus: int32(number(c.CPUs()).upTo(4096)), MemoryBytes: number(c.MemoryBytes()).upTo(maxBytes),
+		Cpus: int32(number(c.CPUs()).inRangeOrZero(4096)), MemoryBytes: number(c.MemoryBytes()).inRangeOrZero(maxBytes),
 		Hardware: hardware.Of(int32(r.VMID), c), Readable: fact.Yes(""),
 	}
 	vm.OtherSettings = hardware.OtherSettings(c, vm.GetHardware())
@@ -57,7 +57,7 @@ func vm(r resource, c *parse.Config, seen map[string]netip.Addr) *homelabv1.Virt
 		ipconfig := parse.Options(c.Main.Keys["ipconfig"+strconv.Itoa(n.Index)], "ip")
 		static, _ := netip.ParsePrefix(ipconfig["ip"])
 		for _, a := range []netip.Addr{static.Addr(), seen[n.MAC]} {
-			if reachable(a) && !slices.Contains(vm.GetAddresses(), a.String()) {
+			if isReachableAddress(a) && !slices.Contains(vm.GetAddresses(), a.String()) {
 				vm.Addresses = append(vm.Addresses, a.String())
 			}
 		}
@@ -65,9 +65,9 @@ func vm(r resource, c *parse.Config, seen map[string]netip.Addr) *homelabv1.Virt
 	return vm
 }
 
-// printable replaces the characters that could end a comment or command a terminal. Unlike Sanitize, it keeps the rest of a
+// replaceUnprintable replaces the characters that could end a comment or command a terminal. Unlike Sanitize, it keeps the rest of a
 // value, which may go into a Spec.
-func printable(text string) string {
+func replaceUnprintable(text string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
 		case unicode.IsPrint(r):
@@ -79,12 +79,12 @@ func printable(text string) string {
 	}, text)
 }
 
-func container(vmid int, name string, c *parse.Config) Container {
+func describeContainer(vmid int, name string, c *parse.Config) Container {
 	keys := c.Main.Keys
 	ct := Container{VMID: vmid, Title: Sanitize(cmp.Or(keys["hostname"], name))}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		ip := parse.Options(keys[key], "name")["ip"]
-		if p, err := netip.ParsePrefix(ip); err == nil && strings.HasPrefix(key, "net") && reachable(p.Addr()) {
+		if p, err := netip.ParsePrefix(ip); err == nil && strings.HasPrefix(key, "net") && isReachableAddress(p.Addr()) {
 			ct.Addresses = append(ct.Addresses, p.Addr())
 		}
 	}
@@ -105,7 +105,7 @@ func (o outputs) neighbours() map[string]netip.Addr {
 	for _, n := range all {
 		a, err := netip.ParseAddr(n.Address)
 		mac := strings.ToUpper(n.MAC)
-		usable := err == nil && a.Is4() && reachable(a)
+		usable := err == nil && a.Is4() && isReachableAddress(a)
 		answered := macForm.MatchString(mac) && !slices.Contains(n.State, "FAILED")
 		if !usable || !answered {
 			continue

@@ -31,8 +31,8 @@ type Host struct {
 	Warnings []string
 }
 
-// hide notes what a token cannot see. It drops the storages, because a choice among the visible ones would be a guess.
-func (h *Host) hide(hidden Hidden) {
+// noteHidden notes what a token cannot see. It drops the storages, because a choice among the visible ones would be a guess.
+func (h *Host) noteHidden(hidden Hidden) {
 	h.Hidden = hidden
 	if hidden.Guests {
 		h.VmsKnown = fact.Unknown("the API token cannot see all VMs")

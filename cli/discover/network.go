@@ -40,7 +40,7 @@ type iface struct {
 func vlanOf(dev, bridge string, configured []iface) (vlan int, ok bool) {
 	for _, c := range configured {
 		if c.Name == dev && c.Type == "OVSIntPort" {
-			return int(c.OVSTag.upTo(4094)), c.OVSBridge == bridge
+			return int(c.OVSTag.inRangeOrZero(4094)), c.OVSBridge == bridge
 		}
 	}
 	if m := vlanForm.FindStringSubmatch(dev); m != nil && m[1] == bridge {
@@ -60,9 +60,9 @@ func (o outputs) interfaces() ([]iface, error) {
 	return append(configured, slices.DeleteFunc(bridges, func(b iface) bool { return b.Type != "vnet" })...), err
 }
 
-// networks reads the bridges from the host's configuration, and their addresses from the kernel. The two differ
+// parseNetworks reads the bridges from the host's configuration, and their addresses from the kernel. The two differ
 // while changes are not applied, and only the kernel knows addresses from DHCP.
-func (o outputs) networks(h *Host) error {
+func (o outputs) parseNetworks(h *Host) error {
 	configured, err := o.interfaces()
 	if err != nil {
 		return err
@@ -85,7 +85,7 @@ func (o outputs) networks(h *Host) error {
 		}
 	}
 	for _, c := range configured {
-		if p, err := netip.ParsePrefix(c.CIDR); err == nil && !kernel && reachable(p.Addr()) {
+		if p, err := netip.ParsePrefix(c.CIDR); err == nil && !kernel && isReachableAddress(p.Addr()) {
 			has[c.Name] = append(has[c.Name], p)
 			h.Addresses = append(h.Addresses, p.Addr())
 		}
@@ -138,11 +138,11 @@ func (h *Host) addAddresses(l link) []netip.Prefix {
 	all := []netip.Prefix{}
 	for _, i := range l.Infos {
 		a, err := netip.ParseAddr(i.Local)
-		if err != nil || a.Zone() != "" || !reachable(a) {
+		if err != nil || a.Zone() != "" || !isReachableAddress(a) {
 			continue
 		}
 		h.Addresses = append(h.Addresses, a)
-		if p := netip.PrefixFrom(a, int(i.Bits.upTo(128))); p.IsValid() {
+		if p := netip.PrefixFrom(a, int(i.Bits.inRangeOrZero(128))); p.IsValid() {
 			all = append(all, p)
 		}
 	}
@@ -152,8 +152,8 @@ func (h *Host) addAddresses(l link) []netip.Prefix {
 // ownLoopback holds the IPv4 addresses that a host gives to itself. The hosts of a lab use the rest of 127/8.
 var ownLoopback = netip.MustParsePrefix("127.0.0.0/16")
 
-// reachable reports whether other machines can reach an address.
-func reachable(a netip.Addr) bool {
+// isReachableAddress reports whether other machines can reach an address.
+func isReachableAddress(a netip.Addr) bool {
 	namesOneMachine := a.IsValid() && !a.IsUnspecified() && !a.IsMulticast() && !a.Is4In6()
 	onlyLocal := ownLoopback.Contains(a) || a == netip.IPv6Loopback() || a.IsLinkLocalUnicast()
 	return namesOneMachine && !onlyLocal

@@ -58,8 +58,8 @@ func (n *number) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// upTo returns n, or 0 if n is outside 1 to most.
-func (n number) upTo(most int64) int64 {
+// inRangeOrZero returns n, or 0 if n is outside 1 to most.
+func (n number) inRangeOrZero(most int64) int64 {
 	if n < 1 || int64(n) > most {
 		return 0
 	}
@@ -71,12 +71,12 @@ const maxBytes = 1 << 50
 // decode parses an answer as JSON.
 func (o outputs) decode(t topic, into any) error {
 	if err := json.Unmarshal(o[t], into); err != nil {
-		return notJSON(t, err)
+		return notJSONError(t, err)
 	}
 	return nil
 }
 
-func notJSON(t topic, cause error) error {
+func notJSONError(t topic, cause error) error {
 	return fmt.Errorf("%s: the response is not the expected JSON: %s", t, Sanitize(cause.Error()))
 }
 
@@ -122,7 +122,7 @@ func (o outputs) guests(node string) (own []resource, err error) {
 	return own, nil
 }
 
-func (o outputs) status(h *Host) error {
+func (o outputs) parseStatus(h *Host) error {
 	var s struct {
 		Manager string `json:"pveversion"` // pve-manager/VERSION/REVISION
 		CPU     struct {
@@ -146,15 +146,15 @@ func (o outputs) status(h *Host) error {
 		return errors.New("not a Proxmox VE host: its status has no version")
 	}
 
-	h.Cpus = int32(s.CPU.CPUs.upTo(4096))
-	h.MemoryBytes = s.Memory.Total.upTo(maxBytes)
-	h.MemoryUsedBytes = s.Memory.Used.upTo(maxBytes)
+	h.Cpus = int32(s.CPU.CPUs.inRangeOrZero(4096))
+	h.MemoryBytes = s.Memory.Total.inRangeOrZero(maxBytes)
+	h.MemoryUsedBytes = s.Memory.Used.inRangeOrZero(maxBytes)
 	h.Machine = Sanitize(s.Kernel.Machine)
 	h.NoKVM = s.CPU.HVM != nil && *s.CPU.HVM == 0
 	return nil
 }
 
-func (o outputs) storages(h *Host) error {
+func (o outputs) parseStorages(h *Host) error {
 	var all []struct {
 		Storage string  `json:"storage"`
 		Type    string  `json:"type"`
@@ -181,7 +181,7 @@ func (o outputs) storages(h *Host) error {
 
 		seen[s.Storage] = true
 		one := &homelabv1.Storage{
-			Name: s.Storage, Type: s.Type, Active: fact.No("not active"), Shared: s.Shared == 1, FreeBytes: s.Avail.upTo(maxBytes),
+			Name: s.Storage, Type: s.Type, Active: fact.No("not active"), Shared: s.Shared == 1, FreeBytes: s.Avail.inRangeOrZero(maxBytes),
 			Assignment: homelabv1.Assignment_ASSIGNMENT_ALL_NODES, // the answer does not say whether the storage names this node
 		}
 		if s.Active == 1 {

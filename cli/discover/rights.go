@@ -36,7 +36,7 @@ type rights map[string]map[string]number
 
 func checkRights(ctx context.Context, from source) (Hidden, error) {
 	out := outputs{}
-	if err := out.ask(ctx, from, "", permissions); err != nil {
+	if err := out.fetchTopics(ctx, from, "", permissions); err != nil {
 		return Hidden{}, err
 	}
 	granted := rights{}
@@ -55,7 +55,7 @@ func checkRights(ctx context.Context, from source) (Hidden, error) {
 	var entries []struct {
 		Path string `json:"path"`
 	}
-	if err := out.ask(ctx, from, "", acl); err != nil {
+	if err := out.fetchTopics(ctx, from, "", acl); err != nil {
 		return Hidden{}, err
 	}
 	if err := out.decode(acl, &entries); err != nil {
@@ -70,9 +70,9 @@ func checkRights(ctx context.Context, from source) (Hidden, error) {
 		}
 	}
 	return Hidden{
-		Guests:   closedPool || !granted.everywhere("/vms", "VM.Audit"),
-		Storages: closedPool || !granted.everywhere("/storage", "Datastore.Audit"),
-		Bridges:  !granted.everywhere("/sdn", "SDN.Audit"),
+		Guests:   closedPool || !granted.hasEverywhere("/vms", "VM.Audit"),
+		Storages: closedPool || !granted.hasEverywhere("/storage", "Datastore.Audit"),
+		Bridges:  !granted.hasEverywhere("/sdn", "SDN.Audit"),
 	}, nil
 }
 
@@ -81,8 +81,8 @@ func (r rights) has(path, privilege string) bool {
 	return ok
 }
 
-// everywhere reports whether the token has a privilege on all paths below root.
-func (r rights) everywhere(root, privilege string) bool {
+// hasEverywhere reports whether the token has a privilege on all paths below root.
+func (r rights) hasEverywhere(root, privilege string) bool {
 	for path := range r {
 		if strings.HasPrefix(path, root+"/") && !r.has(path, privilege) {
 			return false

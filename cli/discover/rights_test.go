@@ -15,7 +15,7 @@ func (a answers) Get(_ context.Context, path string) ([]byte, error) {
 	return json.Marshal(a[topic(path)])
 }
 
-func TestAListIsCompleteOnlyIfNoPathHidesAnything(t *testing.T) {
+func TestListIsCompleteOnlyIfNoPathHidesAnything(t *testing.T) {
 	auditor := map[string]number{"Sys.Audit": 1, "VM.Audit": 1, "Datastore.Audit": 1, "SDN.Audit": 1}
 	for _, c := range []struct {
 		what    string

@@ -25,7 +25,7 @@ func Inspect(ctx context.Context, shell Shell) (*Host, error) {
 	from := shellSource{shell}
 	out, local, err := askCluster(ctx, from)
 	if err != nil {
-		return nil, noProxmox(err)
+		return nil, noProxmoxError(err)
 	}
 	for _, t := range []topic{addresses, routes, neighbors} {
 		// ip may be missing, or unable to print JSON.
@@ -33,14 +33,14 @@ func Inspect(ctx context.Context, shell Shell) (*Host, error) {
 			return nil, err
 		}
 	}
-	return inspect(ctx, from, local, out)
+	return inspectNode(ctx, from, local, out)
 }
 
 // ClusterByShell inspects all nodes of the shell's Proxmox cluster. pvesh reaches the other nodes over the
 // cluster's own SSH keys, so no certificate is involved.
 func ClusterByShell(ctx context.Context, shell Shell) (*Cluster, error) {
 	c, err := inspectCluster(ctx, shellSource{shell}, Hidden{})
-	return c, noProxmox(err)
+	return c, noProxmoxError(err)
 }
 
 type shellSource struct{ shell Shell }
@@ -110,8 +110,8 @@ func exitCode(err error) int {
 	return -1
 }
 
-// noProxmox explains a failure of the first program.
-func noProxmox(err error) error {
+// noProxmoxError explains a failure of the first program.
+func noProxmoxError(err error) error {
 	switch exitCode(err) {
 	case 126, 127: // no such program
 		return errors.New("not a Proxmox VE host: pvesh is missing")

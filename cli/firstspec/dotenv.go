@@ -50,7 +50,7 @@ func ParseDotenv(data []byte) *Dotenv {
 		case strings.HasPrefix(value, `"`) || strings.HasPrefix(value, "'"):
 			// A quoted value may continue on the following lines.
 			began := len(text) - len(value)
-			inside, size, closed := quoted(rest[began:])
+			inside, size, closed := parseQuoted(rest[began:])
 			tail, left, _ := strings.Cut(rest[began+size:], "\n")
 			tail = strings.TrimSpace(tail)
 			endsLine := tail == "" || strings.HasPrefix(tail, "#")
@@ -62,7 +62,7 @@ func ParseDotenv(data []byte) *Dotenv {
 			lines = 1 + strings.Count(rest[began:began+size], "\n")
 			after = left
 		default:
-			d.Values[key] = unquoted(value)
+			d.Values[key] = parseUnquoted(value)
 		}
 
 		rest = after
@@ -71,8 +71,8 @@ func ParseDotenv(data []byte) *Dotenv {
 	return d
 }
 
-// unquoted returns a value without quotes, up to a comment. A # begins a comment after a space or tab.
-func unquoted(value string) string {
+// parseUnquoted returns a value without quotes, up to a comment. A # begins a comment after a space or tab.
+func parseUnquoted(value string) string {
 	if strings.HasPrefix(value, "#") {
 		return ""
 	}
@@ -85,8 +85,8 @@ func unquoted(value string) string {
 	return strings.TrimSpace(value)
 }
 
-// quoted parses the quoted string at the start of text. size includes both quotes.
-func quoted(text string) (inside string, size int, closed bool) {
+// parseQuoted parses the quoted string at the start of text. size includes both quotes.
+func parseQuoted(text string) (inside string, size int, closed bool) {
 	var b strings.Builder
 	for i := 1; i < len(text); i++ {
 		switch c := text[i]; {

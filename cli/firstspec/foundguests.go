@@ -15,11 +15,11 @@ import (
 // looksLikeK3s matches the names of VMs that probably run k3s. Nothing is run in a guest to find out.
 var looksLikeK3s = regexp.MustCompile(`(?i)k3s|k8s|kube`)
 
-// foundGuests writes the existing VMs as import does, and mentions templates and containers. All of that is commented
+// putFoundGuests writes the existing VMs as import does, and mentions templates and containers. All of that is commented
 // out. before is the Spec up to there, with the guests whose names are taken.
-func (w *specText) foundGuests(f *Found, before string) {
+func (w *specText) putFoundGuests(f *Found, before string) {
 	w.commented = true
-	if f.guestsHidden() {
+	if f.mayHaveHiddenGuests() {
 		w.putNested(1, "the API token cannot see all VMs, so more VMs and addresses may be in use")
 	}
 
@@ -34,7 +34,7 @@ func (w *specText) foundGuests(f *Found, before string) {
 		}
 	}
 
-	entries, left, err := f.entries(before)
+	entries, left, err := f.guestEntries(before)
 	if err != nil {
 		left = append(left, "all VMs: "+discover.Sanitize(err.Error()))
 	}
@@ -46,8 +46,8 @@ func (w *specText) foundGuests(f *Found, before string) {
 	}
 }
 
-// entries returns the VMs that were found as guests for a Spec. left says which were skipped, and why. f may be nil.
-func (f *Found) entries(text string) (entries string, left []string, err error) {
+// guestEntries returns the VMs that were found as guests for a Spec. left says which were skipped, and why. f may be nil.
+func (f *Found) guestEntries(text string) (entries string, left []string, err error) {
 	var cluster discover.Cluster
 	for _, h := range f.List() {
 		cluster.Hosts = append(cluster.Hosts, h.Host)
@@ -102,8 +102,8 @@ func (f *Found) GuestAddresses() (all []netip.Addr) {
 	})
 }
 
-// owner returns a suffix that names the guest with an address, or "".
-func (f *Found) owner(a netip.Addr) string {
+// ownerSuffix returns a suffix that names the guest with an address, or "".
+func (f *Found) ownerSuffix(a netip.Addr) string {
 	for _, h := range f.Hosts {
 		for _, vm := range h.GetVms() {
 			if slices.Contains(vm.GetAddresses(), a.String()) {
@@ -125,5 +125,5 @@ func (f *Found) Answering(a discover.Answer) string {
 	if a.K3s {
 		what = "a k3s API responds on"
 	}
-	return fmt.Sprintf("%s %s%s", what, netip.AddrPortFrom(a.Address, 6443), f.owner(a.Address))
+	return fmt.Sprintf("%s %s%s", what, netip.AddrPortFrom(a.Address, 6443), f.ownerSuffix(a.Address))
 }

@@ -46,13 +46,13 @@ func (f *Found) host(name string) *Host {
 	return nil
 }
 
-// guestsHidden reports whether the hosts may have guests that were not found. f may be nil.
-func (f *Found) guestsHidden() bool {
+// mayHaveHiddenGuests reports whether the hosts may have guests that were not found. f may be nil.
+func (f *Found) mayHaveHiddenGuests() bool {
 	return slices.ContainsFunc(f.List(), func(h *Host) bool { return h.Hidden.Guests })
 }
 
-// answered returns the answers on port 6443. f may be nil.
-func (f *Found) answered() []discover.Answer {
+// kubeAPIAnswers returns the answers on port 6443. f may be nil.
+func (f *Found) kubeAPIAnswers() []discover.Answer {
 	if f == nil {
 		return nil
 	}
@@ -61,7 +61,7 @@ func (f *Found) answered() []discover.Answer {
 
 // mayHaveCluster reports whether a VM looks like a node, or answers like a server. f may be nil.
 func (f *Found) mayHaveCluster() bool {
-	return len(f.answered()) > 0 || slices.ContainsFunc(f.List(), func(h *Host) bool {
+	return len(f.kubeAPIAnswers()) > 0 || slices.ContainsFunc(f.List(), func(h *Host) bool {
 		return slices.ContainsFunc(h.GetVms(), func(vm *homelabv1.VirtualMachine) bool {
 			return !vm.GetTemplate() && looksLikeK3s.MatchString(vm.GetName())
 		})
@@ -84,22 +84,22 @@ func (h *Host) observation() *homelabv1.Observation {
 	return h.Observation
 }
 
-// foundHost writes a host that was inspected. Where there is a choice, the .env file decides.
-func (w *specText) foundHost(f *Found, h *Host, d *Dotenv, e *EnvHost) {
+// putFoundHost writes a host that was inspected. Where there is a choice, the .env file decides.
+func (w *specText) putFoundHost(f *Found, h *Host, d *Dotenv, e *EnvHost) {
 	note := "Proxmox VE " + h.GetPveVersion()
 	if h.GetCpus() > 0 && h.GetMemoryBytes() > 0 {
 		note += fmt.Sprintf(", %s, %s memory", terminal.Plural(int(h.GetCpus()), "CPU", "CPUs"), human.Size(h.GetMemoryBytes()))
 	}
 	w.put(1, true, yamlString(h.Name)+":", note)
-	w.hostKeys("bridges", f.unclearBridges(h))
-	w.hostKeys("storage", h.unclearStorages(d, e))
+	w.putHostKeys("bridges", f.unclearBridges(h))
+	w.putHostKeys("storage", h.unclearStorages(d, e))
 	for _, text := range slices.Concat(f.bridgeRemarks(h, e), h.storageRemarks(), h.Warnings) {
 		w.putNested(2, text)
 	}
 }
 
-// otherNodes mentions the nodes of the hosts' Proxmox clusters that were not inspected.
-func (w *specText) otherNodes(f *Found) {
+// putOtherNodes mentions the nodes of the hosts' Proxmox clusters that were not inspected.
+func (w *specText) putOtherNodes(f *Found) {
 	told := map[string]bool{}
 	for _, h := range f.List() {
 		for _, n := range h.Others {
@@ -116,8 +116,8 @@ func (w *specText) otherNodes(f *Found) {
 	}
 }
 
-// protect writes the VMIDs of the templates and containers.
-func (w *specText) protect(f *Found) {
+// putProtectedVMIDs writes the VMIDs of the templates and containers.
+func (w *specText) putProtectedVMIDs(f *Found) {
 	var keep []int
 	for _, h := range f.List() {
 		for _, vm := range h.GetVms() {
@@ -131,7 +131,7 @@ func (w *specText) protect(f *Found) {
 	}
 
 	note := "templates and containers; add other VMs that homelab must never touch"
-	if f.guestsHidden() {
+	if f.mayHaveHiddenGuests() {
 		note = "fill in: the templates and containers that the API token cannot see"
 	}
 	if len(keep) > 0 {

@@ -15,18 +15,18 @@ import (
 // foundNetwork is a network in which hosts have addresses. A bridge on which no host has an address is a network
 // without a subnet.
 type foundNetwork struct {
-	name    string
-	subnet  netip.Prefix
-	gateway netip.Addr
-	vlan    int
-	note    string
-	bridges map[string]string // by host
-	stated  bool              // the Spec has it: it is the first, or a VM or the .env file uses it
+	name     string
+	subnet   netip.Prefix
+	gateway  netip.Addr
+	vlan     int
+	note     string
+	bridges  map[string]string // by host
+	explicit bool              // the Spec has it: it is the first, or a VM or the .env file uses it
 }
 
-// arrange collects, sorts and names the networks. The first network is the guests' main one. The order of the NICs
+// arrangeNetworks collects, sorts and names the networks. The first network is the guests' main one. The order of the NICs
 // in the .env file decides first, and then the number of hosts in a network.
-func (f *Found) arrange(d *Dotenv, env []EnvHost) {
+func (f *Found) arrangeNetworks(d *Dotenv, env []EnvHost) {
 	at := func(subnet netip.Prefix, vlan int) *foundNetwork {
 		for i := range f.networks {
 			if n := &f.networks[i]; n.subnet == subnet && n.vlan == vlan {
@@ -68,7 +68,7 @@ func (f *Found) arrange(d *Dotenv, env []EnvHost) {
 			n.note = "CLOUD_IP_CONFIG"
 		}
 		if len(n.bridges) == 0 {
-			f.place(n, env, bare)
+			f.assignEnvBridges(n, env, bare)
 		}
 	}
 
@@ -102,13 +102,13 @@ func (f *Found) arrange(d *Dotenv, env []EnvHost) {
 		}
 	}
 	for i := range f.networks {
-		f.networks[i].name = network(i)
+		f.networks[i].name = networkNameForNIC(i)
 	}
 }
 
-// place gives the .env file's network the first bridge that the file names for each host, if the host has no
+// assignEnvBridges gives the .env file's network the first bridge that the file names for each host, if the host has no
 // address on that bridge.
-func (f *Found) place(n *foundNetwork, env []EnvHost, bare map[string]*foundNetwork) {
+func (f *Found) assignEnvBridges(n *foundNetwork, env []EnvHost, bare map[string]*foundNetwork) {
 	n.note = "CLOUD_IP_CONFIG; no host has an address in it"
 	for _, e := range env {
 		if len(e.bridges) == 0 || bare[e.bridges[0]] == nil || bare[e.bridges[0]].bridges[e.Name] == "" {
@@ -139,19 +139,19 @@ func (h *Host) nicIndex(env []EnvHost, bridge string) int {
 	return 1 << 10
 }
 
-// routedAlone reports whether the first network is the only one with a default route. The controller then finds it.
-func (f *Found) routedAlone() bool {
+// hasSingleDefaultRoute reports whether the first network is the only one with a default route. The controller then finds it.
+func (f *Found) hasSingleDefaultRoute() bool {
 	routed := func(n foundNetwork) bool { return n.gateway.IsValid() && n.vlan == 0 }
 	return routed(f.networks[0]) && f.networks[0].note == "" && !slices.ContainsFunc(f.networks[1:], routed)
 }
 
-// markStated marks the networks that the Spec needs, and counts them. nics is how many the .env file gives a guest.
-func (f *Found) markStated(nics int) (stated int) {
+// markExplicitNetworks marks the networks that the Spec needs, and counts them. nics is how many the .env file gives a guest.
+func (f *Found) markExplicitNetworks(nics int) (stated int) {
 	for _, h := range f.Hosts {
 		for _, vm := range h.GetVms() {
 			for _, nic := range vm.GetHardware().GetNics() {
 				if n := f.network(h.Name, nic); n != nil && !vm.GetTemplate() {
-					n.stated = true
+					n.explicit = true
 				}
 			}
 		}
@@ -159,8 +159,8 @@ func (f *Found) markStated(nics int) (stated int) {
 
 	for i := range f.networks {
 		n := &f.networks[i]
-		if forNewGuests := n.subnet.IsValid() && i < nics; n.stated || forNewGuests {
-			n.stated = true
+		if forNewGuests := n.subnet.IsValid() && i < nics; n.explicit || forNewGuests {
+			n.explicit = true
 			stated++
 		}
 	}
@@ -179,7 +179,7 @@ func (f *Found) unclearBridges(h *Host) (keys []hostKey) {
 		}
 
 		switch bridge := n.bridges[h.Name]; {
-		case !n.stated || bridge == "" || len(candidates) == 1:
+		case !n.explicit || bridge == "" || len(candidates) == 1:
 		case len(candidates) == 0:
 			keys = append(keys, hostKey{name: n.name, value: bridge, note: "the host has no address on this bridge"})
 		default:
@@ -194,7 +194,7 @@ func (f *Found) bridgeRemarks(h *Host, e *EnvHost) (remarks []string) {
 	if h.Hidden.Bridges {
 		return nil
 	}
-	if len(f.networks) == 0 || !f.networks[0].stated || f.networks[0].bridges[h.Name] == "" {
+	if len(f.networks) == 0 || !f.networks[0].explicit || f.networks[0].bridges[h.Name] == "" {
 		remarks = append(remarks, "the host has no address in lan; set its bridge, as in bridges: {lan: vmbr0}")
 	}
 	for _, b := range cmp.Or(e, &EnvHost{}).bridges {
@@ -217,8 +217,8 @@ func (n foundNetwork) keys() []string {
 	return keys
 }
 
-// lan writes the guests' network. Nobody but its owner knows which addresses a DHCP server leaves free.
-func (w *specText) lan(n foundNetwork, fromHosts bool) {
+// putLAN writes the guests' network. Nobody but its owner knows which addresses a DHCP server leaves free.
+func (w *specText) putLAN(n foundNetwork, fromHosts bool) {
 	w.put(1, true, "lan:", n.note)
 	if !fromHosts {
 		for _, key := range n.keys() {
@@ -232,8 +232,8 @@ func (w *specText) lan(n foundNetwork, fromHosts bool) {
 	w.put(2, false, "range: 192.0.2.20-192.0.2.49", "fill in: addresses"+within+" outside the DHCP range")
 }
 
-// where describes the bridges on which a network was found.
-func (n foundNetwork) where() string {
+// bridgesText describes the bridges on which a network was found.
+func (n foundNetwork) bridgesText() string {
 	var bridges []string
 	for _, b := range n.bridges {
 		if !slices.Contains(bridges, b) {
@@ -244,16 +244,16 @@ func (n foundNetwork) where() string {
 	return strings.Join(bridges, ", ") + " on " + terminal.Plural(len(n.bridges), "host", "hosts")
 }
 
-// network returns the name of the network for a guest's NIC, counted from 0.
-func network(nic int) string {
+// networkNameForNIC returns the name of the network for a guest's NIC, counted from 0.
+func networkNameForNIC(nic int) string {
 	if nic == 0 {
 		return "lan"
 	}
 	return "lan" + strconv.Itoa(nic+1)
 }
 
-// networks writes the networks, and returns how many of them are not comments.
-func (w *specText) networks(d *Dotenv, hosts []EnvHost, f *Found) (stated int) {
+// putNetworks writes the networks, and returns how many of them are not comments.
+func (w *specText) putNetworks(d *Dotenv, hosts []EnvHost, f *Found) (stated int) {
 	nics := 1
 	for _, h := range hosts {
 		nics = max(nics, len(h.bridges))
@@ -263,10 +263,10 @@ func (w *specText) networks(d *Dotenv, hosts []EnvHost, f *Found) (stated int) {
 	subnet, gateway := staticSubnet(config)
 	isDHCP := strings.TrimPrefix(config, "ip=") == "dhcp"
 	fullyRead := subnet.IsValid() && gateway.IsValid() == strings.Contains(config, "gw=")
-	d.use("CLOUD_IP_CONFIG", isDHCP || fullyRead)
+	d.recordUse("CLOUD_IP_CONFIG", isDHCP || fullyRead)
 	if f != nil {
-		f.arrange(d, hosts)
-		stated = f.markStated(nics)
+		f.arrangeNetworks(d, hosts)
+		stated = f.markExplicitNetworks(nics)
 	}
 
 	w.put(0, true, "networks:", "")
@@ -274,24 +274,24 @@ func (w *specText) networks(d *Dotenv, hosts []EnvHost, f *Found) (stated int) {
 	switch {
 	case stated > 0:
 		lan := f.networks[0]
-		lan.note = cmp.Or(lan.note, lan.where())
+		lan.note = cmp.Or(lan.note, lan.bridgesText())
 		others = f.networks[1:]
-		w.lan(lan, f.routedAlone())
+		w.putLAN(lan, f.hasSingleDefaultRoute())
 	case subnet.IsValid():
-		w.lan(foundNetwork{subnet: subnet, gateway: gateway, note: "CLOUD_IP_CONFIG"}, false)
+		w.putLAN(foundNetwork{subnet: subnet, gateway: gateway, note: "CLOUD_IP_CONFIG"}, false)
 	default:
-		w.lan(foundNetwork{}, true)
+		w.putLAN(foundNetwork{}, true)
 	}
 
 	for _, n := range others {
 		if n.subnet.IsValid() {
-			w.put(1, n.stated, n.name+": {"+strings.Join(n.keys(), ", ")+"}", cmp.Or(n.note, n.where()))
+			w.put(1, n.explicit, n.name+": {"+strings.Join(n.keys(), ", ")+"}", cmp.Or(n.note, n.bridgesText()))
 		} else {
-			w.put(1, false, n.name+": {subnet: 198.51.100.0/24}", n.where()+", where no host has an address")
+			w.put(1, false, n.name+": {subnet: 198.51.100.0/24}", n.bridgesText()+", where no host has an address")
 		}
 	}
 	for i := 1 + len(others); i < nics; i++ {
-		w.put(1, false, network(i)+": {subnet: 198.51.100.0/24}", fmt.Sprintf("fill in: the network of a guest's NIC %d", i+1))
+		w.put(1, false, networkNameForNIC(i)+": {subnet: 198.51.100.0/24}", fmt.Sprintf("fill in: the network of a guest's NIC %d", i+1))
 	}
 	w.endSection()
 	return max(stated, 1)

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestTheFirstClusterFitsTheHosts(t *testing.T) {
+func TestFirstClusterFitsTheHosts(t *testing.T) {
 	host := func(cpus int32, memoryMiB, usedMiB, freeGiB int64, pool string) *Host {
 		return &Host{Host: &discover.Host{Observation: &homelabv1.Observation{Cpus: cpus, MemoryBytes: memoryMiB << 20, MemoryUsedBytes: usedMiB << 20, Storages: []*homelabv1.Storage{
 			{Name: "pool", Type: pool, Active: fact.Yes(""), Content: []string{"images"}, FreeBytes: freeGiB << 30},

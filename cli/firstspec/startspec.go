@@ -64,8 +64,8 @@ func (d *Dotenv) Dropped() []string {
 	})
 }
 
-// use records whether the value of a key is in the Spec.
-func (d *Dotenv) use(key string, used bool) {
+// recordUse records whether the value of a key is in the Spec.
+func (d *Dotenv) recordUse(key string, used bool) {
 	if d.used != nil { // nil without a file
 		d.used[key] = used
 	}
@@ -90,7 +90,7 @@ func (d *Dotenv) get(key string, form *regexp.Regexp, fill string) (value, note 
 	case !form.MatchString(value):
 		return "", key + " has an unexpected form; fill in: " + fill
 	}
-	d.use(key, true)
+	d.recordUse(key, true)
 	return value, key
 }
 
@@ -116,14 +116,14 @@ name: %s
 
 `, SchemaFile, fleet, spec.APIVersion, yamlString(fleet))
 
-	w.protect(f)
+	w.putProtectedVMIDs(f)
 	hosts, odd := d.Hosts()
-	networks := w.networks(d, hosts, f)
-	w.hosts(d, hosts, odd, f)
-	user := w.defaults(d, w.images(d), networks)
-	w.region(fleet, d, hosts, f)
-	w.guests(d, hosts, f)
-	w.cluster(d, user, f)
+	networks := w.putNetworks(d, hosts, f)
+	w.putHosts(d, hosts, odd, f)
+	user := w.putDefaults(d, w.putImages(d), networks)
+	w.putRegion(fleet, d, hosts, f)
+	w.putGuests(d, hosts, f)
+	w.putExistingCluster(d, user, f)
 	return []byte(strings.TrimRight(w.String(), "\n") + "\n")
 }
 
@@ -152,9 +152,9 @@ func (d *Dotenv) Hosts() (hosts []EnvHost, odd []string) {
 			}
 		}
 
-		d.use(key, true)
+		d.recordUse(key, true)
 		listed := strings.Fields(strings.ReplaceAll(d.Values[h.key("NETWORK_IFACES")], ",", " "))
-		d.use(h.key("NETWORK_IFACES"), len(h.bridges) == len(listed))
+		d.recordUse(h.key("NETWORK_IFACES"), len(h.bridges) == len(listed))
 		hosts = append(hosts, h)
 	}
 
@@ -162,8 +162,8 @@ func (d *Dotenv) Hosts() (hosts []EnvHost, odd []string) {
 	return hosts, odd
 }
 
-// hosts writes the hosts. If none needs a key, the section is commented out, so that the Spec has all hosts of the fleet.
-func (w *specText) hosts(d *Dotenv, hosts []EnvHost, odd []string, f *Found) {
+// putHosts writes the hosts. If none needs a key, the section is commented out, so that the Spec has all hosts of the fleet.
+func (w *specText) putHosts(d *Dotenv, hosts []EnvHost, odd []string, f *Found) {
 	for _, key := range odd {
 		w.put(0, false, key+" is not a valid host name, or is a duplicate", "")
 	}
@@ -176,9 +176,9 @@ func (w *specText) hosts(d *Dotenv, hosts []EnvHost, odd []string, f *Found) {
 	})
 	w.put(0, true, "hosts:", "without this section, the Spec uses all hosts of the fleet")
 	for _, h := range f.List() {
-		w.foundHost(f, h, d, envOf(hosts, h.Name))
+		w.putFoundHost(f, h, d, envOf(hosts, h.Name))
 	}
-	w.otherNodes(f)
+	w.putOtherNodes(f)
 
 	for _, h := range hosts {
 		if f.host(h.Name) != nil {
@@ -187,10 +187,10 @@ func (w *specText) hosts(d *Dotenv, hosts []EnvHost, odd []string, f *Found) {
 		w.put(1, true, yamlString(h.Name)+":", h.key("NODE"))
 		var bridges []hostKey
 		for i, b := range h.bridges {
-			bridges = append(bridges, hostKey{name: network(i), value: b, note: h.key("NETWORK_IFACES"), later: i > 0})
+			bridges = append(bridges, hostKey{name: networkNameForNIC(i), value: b, note: h.key("NETWORK_IFACES"), later: i > 0})
 		}
-		w.hostKeys("bridges", bridges)
-		w.hostKeys("storage", envStorages(d, h))
+		w.putHostKeys("bridges", bridges)
+		w.putHostKeys("storage", envStorages(d, h))
 	}
 	w.endSection()
 }
@@ -201,7 +201,7 @@ type hostKey struct {
 	later             bool
 }
 
-func (w *specText) hostKeys(section string, keys []hostKey) {
+func (w *specText) putHostKeys(section string, keys []hostKey) {
 	if len(keys) > 0 {
 		w.put(2, true, section+":", "")
 	}
@@ -213,12 +213,12 @@ func (w *specText) hostKeys(section string, keys []hostKey) {
 	}
 }
 
-// images writes the image of the .env file, and returns its name if guests can be created from it, else "".
-func (w *specText) images(d *Dotenv) string {
+// putImages writes the image of the .env file, and returns its name if guests can be created from it, else "".
+func (w *specText) putImages(d *Dotenv) string {
 	address, note := d.get("ISO_URL", envURL, "")
 	parsed, err := url.Parse(address)
 	if address == "" || err != nil || !isImageURL(parsed) {
-		d.use("ISO_URL", false)
+		d.recordUse("ISO_URL", false)
 		return ""
 	}
 
@@ -235,7 +235,7 @@ func (w *specText) images(d *Dotenv) string {
 		name = "own"
 		from = ""
 	}
-	d.use("ISO_NAME", from != "")
+	d.recordUse("ISO_NAME", from != "")
 
 	w.put(0, true, "images:", "")
 	w.put(1, true, yamlString(name)+":", "")
@@ -260,9 +260,9 @@ func isImageURL(u *url.URL) bool {
 	return u.User == nil && u.Hostname() != ""
 }
 
-// defaults writes the defaults that the .env file has, and returns the guests' login user. networks is how many the Spec
+// putDefaults writes the defaults that the .env file has, and returns the guests' login user. networks is how many the Spec
 // states.
-func (w *specText) defaults(d *Dotenv, image string, networks int) string {
+func (w *specText) putDefaults(d *Dotenv, image string, networks int) string {
 	type line struct {
 		known      bool
 		text, note string
@@ -285,7 +285,7 @@ func (w *specText) defaults(d *Dotenv, image string, networks int) string {
 		user = ""
 		note = "CLOUD_USER is root, who cannot log in on cloud images"
 	}
-	d.use("CLOUD_USER", user != "")
+	d.recordUse("CLOUD_USER", user != "")
 	put("CLOUD_USER", user, "user: "+yamlString(cmp.Or(user, "ubuntu")), note)
 
 	key, note := d.get("SSH_PUBKEY_PATH", envPath, "your public SSH key, a file on this machine")
@@ -307,7 +307,7 @@ func (w *specText) defaults(d *Dotenv, image string, networks int) string {
 			d.disk = bytes
 		}
 	}
-	d.use("VM_DISK_SIZE", size != "")
+	d.recordUse("VM_DISK_SIZE", size != "")
 	put("VM_DISK_SIZE", size, "disk: "+cmp.Or(size, spec.FormatSize(spec.DefaultDisk)), note)
 
 	if len(lines) > 0 {
@@ -325,8 +325,8 @@ func startsCluster(d *Dotenv, hosts []EnvHost, f *Found) bool {
 	return len(hosts) == 0 && d.Values["K3S_EXISTING_NODE_IP"] == "" && !f.mayHaveCluster()
 }
 
-// region writes k3s.region for a new cluster. The Nodes of an existing cluster may have such labels already.
-func (w *specText) region(fleet string, d *Dotenv, hosts []EnvHost, f *Found) {
+// putRegion writes k3s.region for a new cluster. The Nodes of an existing cluster may have such labels already.
+func (w *specText) putRegion(fleet string, d *Dotenv, hosts []EnvHost, f *Found) {
 	if !startsCluster(d, hosts, f) {
 		return
 	}
@@ -335,13 +335,13 @@ func (w *specText) region(fleet string, d *Dotenv, hosts []EnvHost, f *Found) {
 	w.endSection()
 }
 
-// guests writes a cluster, and the VMs that were found as comments. If there may be a cluster already, the whole section is
+// putGuests writes a cluster, and the VMs that were found as comments. If there may be a cluster already, the whole section is
 // commented out.
-func (w *specText) guests(d *Dotenv, hosts []EnvHost, f *Found) {
+func (w *specText) putGuests(d *Dotenv, hosts []EnvHost, f *Found) {
 	before := w.String()
 	w.commented = !startsCluster(d, hosts, f)
 	w.put(0, true, "guests:", "")
-	seen := w.envGuests(d, hosts, f)
+	seen := w.putEnvGuests(d, hosts, f)
 	if len(hosts) == 0 {
 		w.newCluster(d, f.List())
 		seen["server"] = true
@@ -356,12 +356,12 @@ func (w *specText) guests(d *Dotenv, hosts []EnvHost, f *Found) {
 	} else {
 		before = w.String()
 	}
-	w.foundGuests(f, before)
+	w.putFoundGuests(f, before)
 	w.endSection()
 }
 
-// envGuests writes a guest for each host of the .env file, and returns their names.
-func (w *specText) envGuests(d *Dotenv, hosts []EnvHost, f *Found) map[string]bool {
+// putEnvGuests writes a guest for each host of the .env file, and returns their names.
+func (w *specText) putEnvGuests(d *Dotenv, hosts []EnvHost, f *Found) map[string]bool {
 	there := map[string]bool{}
 	for _, h := range f.List() {
 		for _, vm := range h.GetVms() {
@@ -384,15 +384,15 @@ func (w *specText) envGuests(d *Dotenv, hosts []EnvHost, f *Found) map[string]bo
 			name = strings.ReplaceAll(predecessorNames, "{node}", h.Name)
 			note = "VM_NAME_TEMPLATE has an unexpected form; fill in: a name"
 		}
-		d.use("VM_NAME_TEMPLATE", note == "VM_NAME_TEMPLATE")
+		d.recordUse("VM_NAME_TEMPLATE", note == "VM_NAME_TEMPLATE")
 		if there[name] {
-			continue // foundGuests lists the VM for adoption
+			continue // putFoundGuests lists the VM for adoption
 		}
 
 		seen[name] = true
 		w.put(1, true, yamlString(name)+":", note)
 		w.put(2, true, "host: "+yamlString(h.Name), "")
-		w.shares(d, h, f.host(h.Name).observation())
+		w.putCPUsAndMemory(d, h, f.host(h.Name).observation())
 		if found := f.host(h.Name); found != nil { // on a host that was not read, the VM may exist
 			w.putDisks(cmp.Or(d.disk, spec.DefaultDisk), found)
 		}
@@ -401,24 +401,24 @@ func (w *specText) envGuests(d *Dotenv, hosts []EnvHost, f *Found) map[string]bo
 	return seen
 }
 
-// shares writes a guest's CPUs and memory, as absolute numbers if the host was inspected.
-func (w *specText) shares(d *Dotenv, e EnvHost, h *homelabv1.Observation) {
-	share, note := ratio(d, e.key("CPU_RATIO"), "of the host's CPUs")
+// putCPUsAndMemory writes a guest's CPUs and memory, as absolute numbers if the host was inspected.
+func (w *specText) putCPUsAndMemory(d *Dotenv, e EnvHost, h *homelabv1.Observation) {
+	share, note := envPercent(d, e.key("CPU_RATIO"), "of the host's CPUs")
 	cpus := 2
 	if n := share.of(int64(h.GetCpus())); n > 0 {
 		cpus = int(n)
 		note = fmt.Sprintf("%s: %s of %d", e.key("CPU_RATIO"), share, h.GetCpus())
 	}
-	d.use(e.key("CPU_RATIO"), share.of(int64(h.GetCpus())) > 0)
+	d.recordUse(e.key("CPU_RATIO"), share.of(int64(h.GetCpus())) > 0)
 	w.put(2, true, fmt.Sprintf("cpus: %d", cpus), note)
 
-	share, note = ratio(d, e.key("MEMORY_RATIO"), "of the host's remaining memory")
+	share, note = envPercent(d, e.key("MEMORY_RATIO"), "of the host's remaining memory")
 	memory := cmp.Or(share.String(), "4GiB")
 	if n := share.of(h.GetMemoryBytes()/memoryStep) * memoryStep; n > 0 {
 		memory = spec.FormatSize(n)
 		note = fmt.Sprintf("%s: %s of %s", e.key("MEMORY_RATIO"), share, human.Size(h.GetMemoryBytes()))
 	}
-	d.use(e.key("MEMORY_RATIO"), share > 0)
+	d.recordUse(e.key("MEMORY_RATIO"), share > 0)
 	w.put(2, true, "memory: "+memory, note)
 }
 
@@ -443,8 +443,8 @@ func (p percent) of(n int64) int64 {
 	return max(1, n*int64(p)/100)
 }
 
-// ratio reads a fraction from the .env file as a percentage. It returns 0 if the value is missing or invalid.
-func ratio(d *Dotenv, key, of string) (share percent, note string) {
+// envPercent reads a fraction from the .env file as a percentage. It returns 0 if the value is missing or invalid.
+func envPercent(d *Dotenv, key, of string) (share percent, note string) {
 	text := d.Values[key]
 	r, err := strconv.ParseFloat(text, 64)
 	p := math.Round(r * 100)
@@ -463,10 +463,10 @@ func ratio(d *Dotenv, key, of string) (share percent, note string) {
 	return share, fmt.Sprintf("%s, %s", key, of)
 }
 
-// cluster writes k3s.existing as a comment, if there seems to be a cluster.
-func (w *specText) cluster(d *Dotenv, user string, f *Found) {
+// putExistingCluster writes k3s.existing as a comment, if there seems to be a cluster.
+func (w *specText) putExistingCluster(d *Dotenv, user string, f *Found) {
 	text := d.Values["K3S_EXISTING_NODE_IP"]
-	answers := f.answered()
+	answers := f.kubeAPIAnswers()
 	if text == "" && len(answers) == 0 {
 		return
 	}
@@ -487,7 +487,7 @@ func (w *specText) cluster(d *Dotenv, user string, f *Found) {
 		w.put(1, true, "existing: {}", "K3S_EXISTING_NODE_IP must be an IP address; fill in: a server of the cluster")
 		return
 	default:
-		d.use(from, true)
+		d.recordUse(from, true)
 	}
 
 	w.put(1, true, "existing:", "to join that cluster instead of creating a new one")

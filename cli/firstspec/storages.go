@@ -27,7 +27,7 @@ func (h *Host) unclearStorages(d *Dotenv, e *EnvHost) (keys []hostKey) {
 			if named && fact.IsYes(s.GetActive()) && kind.suitable(s) {
 				chosen = s
 				from = e.key(kind.env) + ": "
-				d.use(e.key(kind.env), true)
+				d.recordUse(e.key(kind.env), true)
 			}
 		}
 

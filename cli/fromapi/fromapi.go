@@ -88,10 +88,10 @@ func (f *Flags) Read(ctx context.Context, env *command.Env, login remote.Options
 		return nil, fmt.Errorf("--from-api: %w", err)
 	}
 
-	got, err := f.overAPI(ctx, env, at, login)
-	if broken := firstBroken(got, err); broken != nil {
+	got, err := f.inspectOverAPI(ctx, env, at, login)
+	if broken := firstBrokenAPI(got, err); broken != nil {
 		fmt.Fprintf(env.ErrOut, "warning: %s\n  %s\nreading over SSH instead, as root@%s (nothing is changed there)\n", broken.Cause, broken.Repair, at.Host)
-		switch second, sshErr := overSSH(ctx, at, login); {
+		switch second, sshErr := inspectOverSSH(ctx, at, login); {
 		case sshErr == nil:
 			got = second
 			err = nil
@@ -111,8 +111,8 @@ func (f *Flags) Read(ctx context.Context, env *command.Env, login remote.Options
 	return got, nil
 }
 
-// firstBroken returns why the API of the host or of another node cannot be used, or nil.
-func firstBroken(got *Result, err error) (broken *pveapi.BrokenError) {
+// firstBrokenAPI returns why the API of the host or of another node cannot be used, or nil.
+func firstBrokenAPI(got *Result, err error) (broken *pveapi.BrokenError) {
 	if errors.As(err, &broken) || err != nil {
 		return broken
 	}
@@ -122,7 +122,7 @@ func firstBroken(got *Result, err error) (broken *pveapi.BrokenError) {
 	return nil
 }
 
-func (f *Flags) overAPI(ctx context.Context, env *command.Env, at pveapi.Address, login remote.Options) (*Result, error) {
+func (f *Flags) inspectOverAPI(ctx context.Context, env *command.Env, at pveapi.Address, login remote.Options) (*Result, error) {
 	trust, err := f.trust(env, login)
 	if err != nil {
 		return nil, err
@@ -132,7 +132,7 @@ func (f *Flags) overAPI(ctx context.Context, env *command.Env, at pveapi.Address
 		return nil, err
 	}
 
-	token, err := f.token(ctx, env)
+	token, err := f.readToken(ctx, env)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +146,7 @@ func (f *Flags) overAPI(ctx context.Context, env *command.Env, at pveapi.Address
 	cluster, err := discover.ClusterByAPI(ctx, api)
 	switch {
 	case errors.Is(err, discover.ErrNoRights):
-		return nil, fmt.Errorf("token %s: %w\n  %s", token, err, grant(token))
+		return nil, fmt.Errorf("token %s: %w\n  %s", token, err, grantCommand(token))
 	case errors.Is(err, errdefs.ErrDenied):
 		return nil, fmt.Errorf("token %s is wrong, expired or deleted: %w\n  %s", token, err, createToken)
 	case err != nil:
@@ -154,18 +154,18 @@ func (f *Flags) overAPI(ctx context.Context, env *command.Env, at pveapi.Address
 	}
 
 	if lists := cluster.Hidden.Lists(); len(lists) > 0 {
-		fmt.Fprintf(env.ErrOut, "warning: token %s cannot see all %s\n  %s\n  to find narrower roles that override it: pveum acl list\n", token, strings.Join(lists, ", "), grant(token))
+		fmt.Fprintf(env.ErrOut, "warning: token %s cannot see all %s\n  %s\n  to find narrower roles that override it: pveum acl list\n", token, strings.Join(lists, ", "), grantCommand(token))
 	}
 	return &Result{cluster, at.Host, server.IP}, nil
 }
 
-// grant returns the command that lets a token read everything. A token never has more rights than its user.
-func grant(token pveapi.Token) string {
+// grantCommand returns the command that lets a token read everything. A token never has more rights than its user.
+func grantCommand(token pveapi.Token) string {
 	user := token.ID[:strings.LastIndexByte(token.ID, '!')]
 	return fmt.Sprintf("to give the token full read access, run on a host:\n    pveum acl modify / --users %s --tokens '%s' --roles PVEAuditor", user, token.ID)
 }
 
-func overSSH(ctx context.Context, at pveapi.Address, login remote.Options) (*Result, error) {
+func inspectOverSSH(ctx context.Context, at pveapi.Address, login remote.Options) (*Result, error) {
 	shell, err := remote.Dial(ctx, remote.Target{User: "root", Address: at.Host}, login)
 	if err != nil {
 		return nil, err
@@ -194,8 +194,8 @@ func (f *Flags) trust(env *command.Env, login remote.Options) (trust pveapi.Trus
 	return trust, nil
 }
 
-// token returns the token from the file, else from the variable, else from the user.
-func (f *Flags) token(ctx context.Context, env *command.Env) (pveapi.Token, error) {
+// readToken returns the token from the file, else from the variable, else from the user.
+func (f *Flags) readToken(ctx context.Context, env *command.Env) (pveapi.Token, error) {
 	text := os.Getenv(TokenVariable)
 	origin := TokenVariable
 	switch ask := env.SecretPrompt(); {

@@ -24,10 +24,10 @@ import (
 )
 
 const (
-	// onlineLimit is how long an agent or controller may take to answer after its service is ready. onlinePoll is
+	// onlineTimeout is how long an agent or controller may take to answer after its service is ready. onlinePoll is
 	// the polling interval.
-	onlineLimit = 60 * time.Second
-	onlinePoll  = 500 * time.Millisecond
+	onlineTimeout = 60 * time.Second
+	onlinePoll    = 500 * time.Millisecond
 )
 
 // hostsAdd holds the options of hosts add, and the connection to the fleet.
@@ -38,7 +38,7 @@ type hostsAdd struct {
 	from, checksum          string
 	wantController, replace bool
 	etcd                    etcdFlags
-	limit, poll             time.Duration
+	timeout, poll           time.Duration
 	port                    uint16 // of controllers
 
 	wanted     onhost.PackageRef
@@ -49,7 +49,7 @@ type hostsAdd struct {
 }
 
 func hostsAddCommand(env *command.Env) *cobra.Command {
-	o := &hostsAdd{env: env, limit: onlineLimit, poll: onlinePoll, port: client.ControllerPort}
+	o := &hostsAdd{env: env, timeout: onlineTimeout, poll: onlinePoll, port: client.ControllerPort}
 	cmd := &cobra.Command{
 		Use: "add root@HOST...", Short: "Install and start the host agent over SSH", Args: cobra.MinimumNArgs(1),
 		Long: `add installs homelab on hosts. Add the controller's host first: the controller is set up
@@ -123,7 +123,7 @@ type addedStepDoc struct {
 }
 
 func (o *hostsAdd) run(ctx context.Context, targets []string) error {
-	if err := o.check(targets); err != nil {
+	if err := o.checkArgs(targets); err != nil {
 		return err
 	}
 
@@ -148,7 +148,7 @@ func (o *hostsAdd) run(ctx context.Context, targets []string) error {
 		h := &addedHost{hostsAdd: o, target: t, began: o.env.Now()}
 		h.doc = addedDoc{Target: t, Warnings: []string{}, Steps: []addedStepDoc{}}
 		err := h.add(ctx)
-		h.end(err)
+		h.reportResult(err)
 		docs = append(docs, h.doc)
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -167,8 +167,8 @@ func (o *hostsAdd) run(ctx context.Context, targets []string) error {
 	return errors.Join(wrong...)
 }
 
-// check validates the arguments, before any connection is made.
-func (o *hostsAdd) check(targets []string) (err error) {
+// checkArgs validates the arguments, before any connection is made.
+func (o *hostsAdd) checkArgs(targets []string) (err error) {
 	for i, t := range targets {
 		if _, err := remote.ParseTarget(t); err != nil {
 			return err
@@ -219,13 +219,13 @@ func (h *addedHost) add(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = h.on.Close() }()
-	return h.runSteps(ctx, append([]addStep{{"looked", "looking", h.look}}, h.changes()...))
+	return h.runSteps(ctx, append([]addStep{{"looked", "looking", h.inspectHost}}, h.changeSteps()...))
 }
 
 func (h *addedHost) login(ctx context.Context) error {
 	t, err := remote.ParseTarget(h.target)
 	if err == nil {
-		h.on.Host, err = remote.Dial(ctx, t, h.options())
+		h.on.Host, err = remote.Dial(ctx, t, h.sshOptions())
 	}
 	return err
 }
@@ -236,15 +236,15 @@ type addStep struct {
 	do          func(context.Context) (text string, changed bool, err error)
 }
 
-// changes returns the steps that follow the probe of the host.
-func (h *addedHost) changes() []addStep {
+// changeSteps returns the steps that follow the probe of the host.
+func (h *addedHost) changeSteps() []addStep {
 	return []addStep{
-		{"installed", "installing", h.install},
-		{"controller", "setting up the controller", h.controller},
+		{"installed", "installing", h.installPackage},
+		{"controller", "setting up the controller", h.setUpController},
 		{movedStep, "changing the address", h.moveAgent},
-		{"enrolled", "enrolling", h.enrol},
-		{"started", "starting", h.start},
-		{"online", "waiting for the host to come online", h.wait},
+		{"enrolled", "enrolling", h.enrolAgent},
+		{"started", "starting", h.startAgent},
+		{"online", "waiting for the host to come online", h.waitUntilOnline},
 	}
 }
 
@@ -260,24 +260,24 @@ func (h *addedHost) runSteps(ctx context.Context, steps []addStep) error {
 			return err
 		}
 		if changed || step.word != movedStep {
-			h.stepDone(step.word, text, changed, h.env.Now().Sub(began))
+			h.finishStep(step.word, text, changed, h.env.Now().Sub(began))
 		}
 	}
 	return nil
 }
 
-// options returns the SSH options. They clear the progress line before they ask a question.
-func (h *addedHost) options() remote.Options {
+// sshOptions returns the SSH options. They clear the progress line before they ask a question.
+func (h *addedHost) sshOptions() remote.Options {
 	o := h.env.SSHOptions(h.ssh)
 	if confirm := o.Confirm; confirm != nil {
 		o.Confirm = func(ctx context.Context, question string) (bool, error) {
-			h.clear()
+			h.clearProgress()
 			return confirm(ctx, question)
 		}
 	}
 	if secret := o.Secret; secret != nil {
 		o.Secret = func(ctx context.Context, question string) (string, error) {
-			h.clear()
+			h.clearProgress()
 			return secret(ctx, question)
 		}
 	}
@@ -291,15 +291,15 @@ func (h *addedHost) showProgress(what string) {
 	}
 }
 
-func (h *addedHost) clear() {
+func (h *addedHost) clearProgress() {
 	if h.env.OutIsTerm && h.env.Format == "table" {
 		fmt.Fprint(h.env.Out, "\r\x1b[K")
 	}
 }
 
-// stepDone records and prints a finished step. A step that changed nothing is not printed, except the first.
-func (h *addedHost) stepDone(word, text string, changed bool, took time.Duration) {
-	h.clear()
+// finishStep records and prints a finished step. A step that changed nothing is not printed, except the first.
+func (h *addedHost) finishStep(word, text string, changed bool, took time.Duration) {
+	h.clearProgress()
 	h.doc.Steps = append(h.doc.Steps, addedStepDoc{word, changed, text, took.Seconds()})
 	if h.env.Format != "table" {
 		return
@@ -320,9 +320,9 @@ func (h *addedHost) warn(format string, args ...any) {
 	h.pendingWarnings = append(h.pendingWarnings, text)
 }
 
-// end records and prints the result.
-func (h *addedHost) end(err error) {
-	h.clear()
+// reportResult records and prints the result.
+func (h *addedHost) reportResult(err error) {
+	h.clearProgress()
 	took := h.env.Now().Sub(h.began)
 	d := &h.doc
 	d.Name = h.name
@@ -345,8 +345,8 @@ func (h *addedHost) end(err error) {
 	}
 }
 
-// look inspects the host, and chooses its name and address. It changes nothing.
-func (h *addedHost) look(ctx context.Context) (string, bool, error) {
+// inspectHost inspects the host, and chooses its name and address. It changes nothing.
+func (h *addedHost) inspectHost(ctx context.Context) (string, bool, error) {
 	seen, err := onhost.Inspect(ctx, h.on)
 	if err != nil {
 		return "", false, err
@@ -359,8 +359,8 @@ func (h *addedHost) look(ctx context.Context) (string, bool, error) {
 	if err := h.chooseAddress(); err != nil {
 		return "", false, err
 	}
-	if h.conn == nil && !h.controllerMoves() {
-		if h.folder, err = h.firstFolder(); err != nil {
+	if h.conn == nil && !h.hasControllerAtOldAddress() {
+		if h.folder, err = h.firstControllerFolder(); err != nil {
 			return "", false, err
 		}
 	}

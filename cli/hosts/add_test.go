@@ -36,8 +36,8 @@ func newAdder(t *testing.T) *adder {
 	return &adder{r, onhost.SHA256([]byte(onhosttest.Deb("1.2.3")))}
 }
 
-// adding does the same with an empty host, whose host key is known.
-func adding(t *testing.T) (*adder, *onhosttest.Host) {
+// newAdderWithHost does the same with an empty host, whose host key is known.
+func newAdderWithHost(t *testing.T) (*adder, *onhosttest.Host) {
 	a := newAdder(t)
 	h := a.Host("pve1")
 	h.Know(t, a.Dir)
@@ -60,7 +60,7 @@ var firstTime = []string{
 }
 
 func TestAddIsIdempotent(t *testing.T) {
-	a, h := adding(t)
+	a, h := newAdderWithHost(t)
 	got := a.add(h)
 	want := `pve1  looked       0.0 s  Proxmox VE 9.2.11, homelab is not installed
 pve1  installed    0.0 s  homelab 1.2.3
@@ -193,7 +193,7 @@ func TestAddRefusesAnUnsuitableHost(t *testing.T) {
 		"another name": {func(h *onhosttest.Host) { h.Files[onhost.AgentConfig] = "name: old\n" }, []string{"--name", "new"}, "the name cannot change"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, h := adding(t)
+			a, h := newAdderWithHost(t)
 			c.change(h)
 			before := maps.Clone(h.Files)
 			clitest.Fails(t, a.add(h, c.args...), c.says)
@@ -206,7 +206,7 @@ func TestAddRefusesAnUnsuitableHost(t *testing.T) {
 }
 
 func TestAddRefusesAPackageWithAWrongChecksum(t *testing.T) {
-	a, h := adding(t)
+	a, h := newAdderWithHost(t)
 	a.Write("dist/homelab_1.2.3_amd64.deb", "!<arch>\nsomething else")
 	clitest.Fails(t, a.add(h), "no package in dist has the checksum "+a.sum)
 	if len(h.Calls) > 0 {
@@ -214,8 +214,8 @@ func TestAddRefusesAPackageWithAWrongChecksum(t *testing.T) {
 	}
 }
 
-func TestTheTokenIsInNoArgumentAndNoError(t *testing.T) {
-	a, h := adding(t)
+func TestTokenIsNeverInArgumentsOrErrors(t *testing.T) {
+	a, h := newAdderWithHost(t)
 	h.Fails["/usr/sbin/hl-agent enrol"] = "hl-agent: enrol at 192.0.2.10:8402: connection refused"
 	got := a.add(h)
 	clitest.Fails(t, got, "connection refused", "hlctl hosts add root@HOST")
@@ -243,7 +243,7 @@ func TestAddResumesAfterAnInterruption(t *testing.T) {
 		"hostname", "put /var/cache/homelab/homelab_1.2.3_amd64.deb", "dpkg --install", "/usr/sbin/hl-agent enrol", "systemctl enable --now hl-agent", onhosttest.PowerFails,
 	} {
 		t.Run(strings.SplitN(at, "\n", 2)[0], func(t *testing.T) {
-			a, h := adding(t)
+			a, h := newAdderWithHost(t)
 			h.CutAt = at
 			clitest.Fails(t, a.add(h))
 
@@ -301,7 +301,7 @@ func TestAddNeedsReplaceForANameInUse(t *testing.T) {
 }
 
 func TestAddDoesNotUpgradeARunningAgent(t *testing.T) {
-	a, h := adding(t)
+	a, h := newAdderWithHost(t)
 	clitest.Succeeds(t, a.add(h))
 
 	h.Installed = "1.2.2"
@@ -318,7 +318,7 @@ func TestAddDoesNotUpgradeARunningAgent(t *testing.T) {
 }
 
 func TestAddShowsTheJournalOfAFailedAgent(t *testing.T) {
-	a, h := adding(t)
+	a, h := newAdderWithHost(t)
 	h.Sick["1.2.3"] = true
 	clitest.Fails(t, a.add(h), "Job for hl-agent.service failed", "it went ?[31mwrong", "journalctl -u hl-agent")
 	delete(h.Sick, "1.2.3")
@@ -328,17 +328,17 @@ func TestAddShowsTheJournalOfAFailedAgent(t *testing.T) {
 }
 
 func TestAddReportsAnUnreachableAgent(t *testing.T) {
-	a, h := adding(t)
+	a, h := newAdderWithHost(t)
 	a.Hosts = nil
-	clitest.Fails(t, a.further(h, func(o *hostsAdd) {
+	clitest.Fails(t, a.addExtraController(h, func(o *hostsAdd) {
 		o.wantController = false
 		o.etcd = etcdFlags{}
-		o.limit = 20 * time.Millisecond
+		o.timeout = 20 * time.Millisecond
 	}), "not online after 0 s: the controller has not discovered the host", "hl-agent[12]: ?[1mv1.2.3 begins")
 }
 
 func TestAddReportsAFirewallThatBlocksTheAgent(t *testing.T) {
-	a, h := adding(t)
+	a, h := newAdderWithHost(t)
 	h.PortsClosed = "Proxmox's firewall closes ports: add\n  IN ACCEPT -p tcp -dport 8400"
 	clitest.Succeeds(t, a.add(h), "! pve1: Proxmox's firewall closes ports: add\n  IN ACCEPT -p tcp -dport 8400\n", "pve1 is online.")
 }
@@ -347,10 +347,10 @@ func TestAddReportsAFirewallThatBlocksTheController(t *testing.T) {
 	a, h := newBeginning(t)
 	h.Before = nil
 	h.PortsClosed = "Proxmox's firewall closes ports: add\n  IN ACCEPT -p tcp -dport 8401"
-	clitest.Fails(t, a.further(h, func(o *hostsAdd) {
+	clitest.Fails(t, a.addExtraController(h, func(o *hostsAdd) {
 		o.wantController = false
 		o.etcd = etcdFlags{}
-		o.limit = 20 * time.Millisecond
+		o.timeout = 20 * time.Millisecond
 	}),
 		"hl-controller was started, but is unreachable. Proxmox's firewall closes ports: add\n  IN ACCEPT -p tcp -dport 8401\n  then try again: hlctl hosts add")
 }

@@ -27,11 +27,11 @@ import (
 // newBeginning is a fleet that init has made, whose controller is set up nowhere yet:
 // it answers as soon as the host starts its service.
 func newBeginning(t *testing.T) (*adder, *onhosttest.Host) {
-	a, h := adding(t)
+	a, h := newAdderWithHost(t)
 	// The context's address is the real one; until the service runs nobody answers there.
 	at := a.Address
 	silent := loopbacktest.Address(t)
-	a.beginFleet()
+	a.initFleet()
 	// 8401 is where the folder's controller would be; a test has no port of its own.
 	a.Configure(silent, "127.0.0.1:8401")
 	h.Before = func(argv []string) {
@@ -42,7 +42,7 @@ func newBeginning(t *testing.T) (*adder, *onhosttest.Host) {
 	return a, h
 }
 
-func TestTheFirstHostGetsTheControllerToo(t *testing.T) {
+func TestFirstHostGetsTheControllerToo(t *testing.T) {
 	a, h := newBeginning(t)
 	got := a.add(h)
 	clitest.Succeeds(t, got, "pve1  controller   0.0 s  c1, listening on 127.0.0.1:8401",
@@ -180,8 +180,8 @@ func TestWithoutAControllerOnlyItsOwnHostCanBeAdded(t *testing.T) {
 	}
 }
 
-// further has hosts add --controller for a host on which the rig's controller would be.
-func (a *adder) further(h *onhosttest.Host, change func(*hostsAdd)) clitest.Result {
+// addExtraController has hosts add --controller for a host on which the rig's controller would be.
+func (a *adder) addExtraController(h *onhosttest.Host, change func(*hostsAdd)) clitest.Result {
 	a.T.Helper()
 	a.T.Chdir(a.Dir)
 	var out, errw clitest.Buffer
@@ -190,7 +190,7 @@ func (a *adder) further(h *onhosttest.Host, change func(*hostsAdd)) clitest.Resu
 	env.Format = "table"
 	o := &hostsAdd{
 		env: env, ssh: command.SSHFlags{Identity: a.Path(".ssh/id_ed25519"), Config: "none"}, from: "dist", checksum: a.sum, wantController: true,
-		limit: 10 * time.Second, poll: time.Millisecond, port: netip.MustParseAddrPort(a.Address).Port(),
+		timeout: 10 * time.Second, poll: time.Millisecond, port: netip.MustParseAddrPort(a.Address).Port(),
 		etcd: etcdFlags{endpoints: []string{"https://192.0.2.20:2379"}, ca: "e-ca", cert: "e-cert", key: "e-key"},
 	}
 	if change != nil {
@@ -223,9 +223,9 @@ func newSecond(t *testing.T) (*adder, *onhosttest.Host) {
 	return a, h
 }
 
-func TestAFurtherControllerGetsAnIssuingCAOfItsOwn(t *testing.T) {
+func TestExtraControllerGetsItsOwnIssuingCA(t *testing.T) {
 	a, h := newSecond(t)
-	clitest.Succeeds(t, a.further(h, nil), "pve2  controller   0.0 s  pve2, listening on 127.0.0.1:8401, listed in DIR/hlctl.yaml", "pve2 is online.")
+	clitest.Succeeds(t, a.addExtraController(h, nil), "pve2  controller   0.0 s  pve2, listening on 127.0.0.1:8401, listed in DIR/hlctl.yaml", "pve2 is online.")
 
 	const state = "/var/lib/hl-controller/"
 	if want := clitest.ReadFile(t, a.Path(trust.FleetKeyFile)); h.Files[state+trust.FleetKeyFile] != want {
@@ -263,21 +263,21 @@ func TestAFurtherControllerGetsAnIssuingCAOfItsOwn(t *testing.T) {
 
 	h.Ran()
 	before := maps.Clone(h.Files)
-	clitest.Succeeds(t, a.further(h, nil), "nothing to do")
+	clitest.Succeeds(t, a.addExtraController(h, nil), "nothing to do")
 	wantUnchanged(t, h, before)
 }
 
-func TestFurtherControllerSetupResumes(t *testing.T) {
+func TestExtraControllerSetupResumes(t *testing.T) {
 	for _, at := range []string{"put /var/lib/hl-controller/issuing-ca.key", "/usr/sbin/hl-controller enrol", "systemctl enable --now hl-controller", onhosttest.PowerFails} {
 		t.Run(filepath.Base(at), func(t *testing.T) {
 			a, h := newSecond(t)
 			h.CutAt = at
-			clitest.Fails(t, a.further(h, nil))
+			clitest.Fails(t, a.addExtraController(h, nil))
 
 			h.Lock()
 			h.CutAt = ""
 			h.Unlock()
-			clitest.Succeeds(t, a.further(h, nil))
+			clitest.Succeeds(t, a.addExtraController(h, nil))
 			if !h.Units[onhost.ControllerService].Active {
 				t.Error("the controller is stopped, want it running")
 			}
@@ -289,9 +289,9 @@ func TestFurtherControllerSetupResumes(t *testing.T) {
 }
 
 // What is left of it on the host is of no use to anybody, but for the fleet's key.
-func TestAControllerThatWasRemovedComesBackWithAnotherIssuingCA(t *testing.T) {
+func TestRemovedControllerComesBackWithAnotherIssuingCA(t *testing.T) {
 	a, h := newSecond(t)
-	clitest.Succeeds(t, a.further(h, nil))
+	clitest.Succeeds(t, a.addExtraController(h, nil))
 
 	const state = "/var/lib/hl-controller/"
 	before := maps.Clone(h.Files)
@@ -304,7 +304,7 @@ func TestAControllerThatWasRemovedComesBackWithAnotherIssuingCA(t *testing.T) {
 	h.Units[onhost.ControllerService].Active = false
 	h.Unlock()
 
-	clitest.Succeeds(t, a.further(h, nil), "pve2, listening on 127.0.0.1:8401", "pve2 is online.")
+	clitest.Succeeds(t, a.addExtraController(h, nil), "pve2, listening on 127.0.0.1:8401", "pve2 is online.")
 	for _, name := range []string{"controller.crt", "issuing-ca.pem", "issuing-ca.key"} {
 		if h.Files[state+name] == before[state+name] {
 			t.Errorf("%s is as it was", name)
@@ -318,7 +318,7 @@ func TestAControllerThatWasRemovedComesBackWithAnotherIssuingCA(t *testing.T) {
 	}
 }
 
-func TestFurtherControllerIsRefusedBeforeAnyUpload(t *testing.T) {
+func TestExtraControllerIsRefusedBeforeAnyUpload(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*adder, *hostsAdd)
 		says   string
@@ -332,7 +332,7 @@ func TestFurtherControllerIsRefusedBeforeAnyUpload(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, h := newSecond(t)
-			got := a.further(h, func(o *hostsAdd) { c.change(a, o) })
+			got := a.addExtraController(h, func(o *hostsAdd) { c.change(a, o) })
 			clitest.Fails(t, got, c.says)
 			for file := range h.Files {
 				if strings.HasPrefix(file, "/var/lib/hl-controller") {

@@ -49,8 +49,8 @@ func (f *controllerFolder) restoredFiles() (names []string) {
 	return names
 }
 
-// folders returns the controller folders beside the user's certificate.
-func (o *hostsAdd) folders() ([]controllerFolder, error) {
+// controllerFolders returns the controller folders beside the user's certificate.
+func (o *hostsAdd) controllerFolders() ([]controllerFolder, error) {
 	files, err := filepath.Glob(filepath.Join(filepath.Dir(o.context.Cert), "controller-*", "controller.yaml"))
 	if err != nil {
 		return nil, err
@@ -83,10 +83,10 @@ func readFolder(dir string) (*controllerFolder, error) {
 	return &controllerFolder{dir, says.Name, ip, says.Seeds, says.Sections}, nil
 }
 
-// firstFolder returns the folder of the controller that belongs on this host. It is called when no controller
+// firstControllerFolder returns the folder of the controller that belongs on this host. It is called when no controller
 // answers. Without such a folder, the host cannot be added, and the error says so.
-func (h *addedHost) firstFolder() (*controllerFolder, error) {
-	all, err := h.folders()
+func (h *addedHost) firstControllerFolder() (*controllerFolder, error) {
+	all, err := h.controllerFolders()
 	if err != nil {
 		return nil, err
 	}
@@ -113,14 +113,14 @@ func (h *addedHost) firstFolder() (*controllerFolder, error) {
 	return nil, fmt.Errorf("%w%s", h.connectErr, next)
 }
 
-// controller sets up a controller on the host: the first controller if none answers, or a further one with
+// setUpController sets up a controller on the host: the first controller if none answers, or a further one with
 // --controller.
-func (h *addedHost) controller(ctx context.Context) (string, bool, error) {
+func (h *addedHost) setUpController(ctx context.Context) (string, bool, error) {
 	is := h.seen.ControllerName
 	switch {
 	case h.folder != nil:
-		return h.firstController(ctx)
-	case h.controllerMoves():
+		return h.setUpFirstController(ctx)
+	case h.hasControllerAtOldAddress():
 		return h.moveController(ctx)
 	case !h.wantController:
 		return "", false, nil
@@ -129,12 +129,12 @@ func (h *addedHost) controller(ctx context.Context) (string, bool, error) {
 	case is != "" && is != h.name:
 		return "", false, errdefs.Errorf(errdefs.ErrRefused, "controller %s is not running; on the host: systemctl start hl-controller", is)
 	}
-	return h.furtherController(ctx)
+	return h.setUpExtraController(ctx)
 }
 
-// firstController uploads the files that init created, starts the controller, and waits until it answers. It keeps
+// setUpFirstController uploads the files that init created, starts the controller, and waits until it answers. It keeps
 // the files that the host has already, because the controller renews its certificate and keys.
-func (h *addedHost) firstController(ctx context.Context) (string, bool, error) {
+func (h *addedHost) setUpFirstController(ctx context.Context) (string, bool, error) {
 	f := h.folder
 	if is := h.seen.ControllerName; is != "" && is != f.name && !h.replacesController {
 		return "", false, errdefs.Errorf(errdefs.ErrRefused, "%s on the host belongs to controller %s, but %s belongs to %s; move the incorrect configuration away", onhost.ControllerConfig, is, f.dir, f.name)
@@ -148,7 +148,7 @@ func (h *addedHost) firstController(ctx context.Context) (string, bool, error) {
 	if err := h.context.MarkInstalled(); err != nil {
 		return "", false, err
 	}
-	if err := h.putController(ctx, f); err != nil {
+	if err := h.uploadControllerFiles(ctx, f); err != nil {
 		return "", false, err
 	}
 	if err := h.configureController(ctx, f); err != nil {
@@ -183,9 +183,9 @@ func (h *addedHost) configureController(ctx context.Context, f *controllerFolder
 	return nil
 }
 
-// putController uploads the missing files, after it has checked that the existing files belong to the same
+// uploadControllerFiles uploads the missing files, after it has checked that the existing files belong to the same
 // controller.
-func (h *addedHost) putController(ctx context.Context, f *controllerFolder) error {
+func (h *addedHost) uploadControllerFiles(ctx context.Context, f *controllerFolder) error {
 	there, err := h.on.ControllerFiles(ctx)
 	if err != nil {
 		return err
@@ -246,7 +246,7 @@ func (h *addedHost) checkSameFile(ctx context.Context, name string, ours []byte,
 
 // awaitController waits until a controller answers, and keeps the connection.
 func (h *addedHost) awaitController(ctx context.Context) error {
-	bounded, cancel := context.WithTimeout(ctx, h.limit)
+	bounded, cancel := context.WithTimeout(ctx, h.timeout)
 	defer cancel()
 
 	var err error
@@ -266,5 +266,5 @@ func (h *addedHost) awaitController(ctx context.Context) error {
 	if why := h.on.PortsClosed(ctx, h.address); why != "" {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "hl-controller was started, but is unreachable. %s\n  then try again: hlctl hosts add %s", why, h.target)
 	}
-	return fmt.Errorf("hl-controller was started, but is not ready after %.0f s: %w%s", h.limit.Seconds(), h.connectErr, h.on.Journal(ctx, onhost.ControllerService))
+	return fmt.Errorf("hl-controller was started, but is not ready after %.0f s: %w%s", h.timeout.Seconds(), h.connectErr, h.on.Journal(ctx, onhost.ControllerService))
 }

@@ -68,10 +68,10 @@ func (f *etcdFlags) check(controller bool) error {
 	return nil
 }
 
-// furtherController sets up another controller, or finishes an interrupted setup. hlctl signs its issuing CA with
+// setUpExtraController sets up another controller, or finishes an interrupted setup. hlctl signs its issuing CA with
 // the root key, and uploads the admin's copy of the fleet key. A controller can get neither from another
 // controller.
-func (h *addedHost) furtherController(ctx context.Context) (string, bool, error) {
+func (h *addedHost) setUpExtraController(ctx context.Context) (string, bool, error) {
 	there, err := h.on.ControllerFiles(ctx)
 	if err != nil {
 		return "", false, err
@@ -79,7 +79,7 @@ func (h *addedHost) furtherController(ctx context.Context) (string, bool, error)
 
 	began := !h.seen.Controller.Active
 	if began {
-		revoked, err := h.controllerRevoked(ctx, there)
+		revoked, err := h.isControllerRevoked(ctx, there)
 		if err != nil {
 			return "", false, err
 		}
@@ -87,7 +87,7 @@ func (h *addedHost) furtherController(ctx context.Context) (string, bool, error)
 			there = slices.DeleteFunc(there, func(name string) bool { return name == "controller.crt" || strings.HasPrefix(name, "issuing-ca.") })
 		}
 		if h.seen.ControllerName == "" || !slices.Contains(there, "controller.crt") {
-			if err := h.enrolFurther(ctx, there); err != nil {
+			if err := h.enrolExtraController(ctx, there); err != nil {
 				return "", false, err
 			}
 		}
@@ -112,9 +112,9 @@ func (h *addedHost) furtherController(ctx context.Context) (string, bool, error)
 	return fmt.Sprintf("%s, listening on %s, listed in %s", h.name, at, h.context.Where), began || added, nil
 }
 
-// controllerRevoked reports whether the host has the revoked certificate of a removed controller. The new
+// isControllerRevoked reports whether the host has the revoked certificate of a removed controller. The new
 // controller then needs a new certificate and a new issuing CA.
-func (h *addedHost) controllerRevoked(ctx context.Context, there []string) (bool, error) {
+func (h *addedHost) isControllerRevoked(ctx context.Context, there []string) (bool, error) {
 	if !slices.Contains(there, "controller.crt") {
 		return false, nil
 	}
@@ -126,26 +126,26 @@ func (h *addedHost) controllerRevoked(ctx context.Context, there []string) (bool
 	if cert == nil {
 		return false, nil // the controller reports an invalid certificate itself
 	}
-	return h.revoked(ctx, pki.Serial(cert))
+	return h.isRevoked(ctx, pki.Serial(cert))
 }
 
-func (h *addedHost) enrolFurther(ctx context.Context, there []string) error {
+func (h *addedHost) enrolExtraController(ctx context.Context, there []string) error {
 	if len(h.etcd.endpoints) == 0 {
 		return errdefs.Errorf(errdefs.ErrInvalid, "another controller needs an etcd that all controllers share; name it with --etcd-endpoints, --etcd-ca, --etcd-cert and --etcd-key (docs/reference/install.md)")
 	}
 
 	cut := slices.Contains(there, "controller.key") && !slices.Contains(there, "controller.crt")
-	resp, err := h.token(ctx, &controllerv1.CreateTokenRequest{Name: h.name, Role: pki.RoleController, Addresses: []string{h.address}, Ttl: durationpb.New(tokenLife), Replace: h.replace},
+	resp, err := h.createToken(ctx, &controllerv1.CreateTokenRequest{Name: h.name, Role: pki.RoleController, Addresses: []string{h.address}, Ttl: durationpb.New(tokenLife), Replace: h.replace},
 		func() (bool, error) { return cut, nil })
 	if err != nil {
 		return err
 	}
 
-	files, err := h.furtherFiles(ctx)
+	files, err := h.extraControllerFiles(ctx)
 	if err != nil {
 		return err
 	}
-	if err := h.putFurther(ctx, there, files); err != nil {
+	if err := h.uploadExtraControllerFiles(ctx, there, files); err != nil {
 		return err
 	}
 
@@ -155,12 +155,12 @@ func (h *addedHost) enrolFurther(ctx context.Context, there []string) error {
 	return nil
 }
 
-// furtherFiles returns the files that a further controller needs before it enrols. It creates a new issuing CA each
+// extraControllerFiles returns the files that a further controller needs before it enrols. It creates a new issuing CA each
 // time, and keeps no copy of that CA's key.
-func (h *addedHost) furtherFiles(ctx context.Context) (map[string][]byte, error) {
+func (h *addedHost) extraControllerFiles(ctx context.Context) (map[string][]byte, error) {
 	rootCert := cmp.Or(h.etcd.rootCert, h.context.SiblingPath(trust.RootCertFile))
 	rootKey := cmp.Or(h.etcd.rootKey, h.context.SiblingPath(trust.RootKeyFile))
-	h.clear()
+	h.clearProgress()
 	root, err := trust.LoadRoot(ctx, h.env, rootCert, rootKey, h.etcd.rootPassphraseInFile)
 	if err != nil {
 		return nil, fmt.Errorf("the root key is required to sign the controller's issuing CA: %w", err)
@@ -195,9 +195,9 @@ func (h *addedHost) furtherFiles(ctx context.Context) (map[string][]byte, error)
 	return files, nil
 }
 
-// putFurther uploads the missing files. If the host has only one file of the issuing CA, it replaces both: a
+// uploadExtraControllerFiles uploads the missing files. If the host has only one file of the issuing CA, it replaces both: a
 // controller that never ran has signed nothing with them.
-func (h *addedHost) putFurther(ctx context.Context, there []string, files map[string][]byte) error {
+func (h *addedHost) uploadExtraControllerFiles(ctx context.Context, there []string, files map[string][]byte) error {
 	whole := slices.Contains(there, "issuing-ca.pem") && slices.Contains(there, "issuing-ca.key")
 	var put []string
 	for _, name := range []string{trust.FleetKeyFile, "issuing-ca.key", "issuing-ca.pem", "etcd-ca.crt", "etcd.crt", "etcd.key"} {
@@ -221,7 +221,7 @@ func (h *addedHost) awaitControllerAt(ctx context.Context, at string) error {
 		return err
 	}
 
-	bounded, cancel := context.WithTimeout(ctx, h.limit)
+	bounded, cancel := context.WithTimeout(ctx, h.timeout)
 	defer cancel()
 	var c *client.Controller
 	wait.Until(bounded, h.poll, wait.Forever, func() bool {
@@ -236,5 +236,5 @@ func (h *addedHost) awaitControllerAt(ctx context.Context, at string) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return fmt.Errorf("hl-controller was started, but does not respond at %s after %.0f s: %s%s", at, h.limit.Seconds(), client.Cause(err), h.on.Journal(ctx, onhost.ControllerService))
+	return fmt.Errorf("hl-controller was started, but does not respond at %s after %.0f s: %s%s", at, h.timeout.Seconds(), client.Cause(err), h.on.Journal(ctx, onhost.ControllerService))
 }

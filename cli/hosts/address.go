@@ -17,8 +17,8 @@ func parseIP(text string) netip.Addr {
 	return ip
 }
 
-// controllerMoves reports whether the host has a controller whose address it has lost.
-func (h *addedHost) controllerMoves() bool {
+// hasControllerAtOldAddress reports whether the host has a controller whose address it has lost.
+func (h *addedHost) hasControllerAtOldAddress() bool {
 	at := h.seen.ControllerAddress
 	return at != "" && !slices.Contains(h.seen.Addresses, parseIP(at))
 }

@@ -23,15 +23,15 @@ import (
 )
 
 const (
-	// degradedLimit is how long a newly started agent may report that Proxmox does not work.
-	degradedLimit = 15 * time.Second
+	// degradedTimeout is how long a newly started agent may report that Proxmox does not work.
+	degradedTimeout = 15 * time.Second
 	// tokenLife is the lifetime of the tokens that hosts add creates.
 	tokenLife = 5 * time.Minute
 )
 
-// install installs the package. If an agent or controller of another version is running, it only warns: hosts
+// installPackage installs the package. If an agent or controller of another version is running, it only warns: hosts
 // upgrade waits for runs, and can roll back.
-func (h *addedHost) install(ctx context.Context) (string, bool, error) {
+func (h *addedHost) installPackage(ctx context.Context) (string, bool, error) {
 	s := &h.seen
 	want := h.wanted.Version
 	if !h.needsPackage() {
@@ -71,27 +71,27 @@ func (h *addedHost) needsPackage() bool {
 
 func (h *addedHost) readPackage(ctx context.Context) (onhost.Package, error) {
 	return h.wanted.Read(ctx, func(text string) {
-		h.clear()
+		h.clearProgress()
 		fmt.Fprintln(h.env.ErrOut, text)
 	})
 }
 
-// enrol gets a certificate for the host's agent. It keeps a certificate that is not revoked, because the agent
+// enrolAgent gets a certificate for the host's agent. It keeps a certificate that is not revoked, because the agent
 // renews it, even some time after its expiry.
-func (h *addedHost) enrol(ctx context.Context) (string, bool, error) {
+func (h *addedHost) enrolAgent(ctx context.Context) (string, bool, error) {
 	s := &h.seen
 	id := pki.Identity{Fleet: h.fleet, Role: pki.RoleAgent, Name: h.name}
 	text := fmt.Sprintf("%s of fleet %s, at %s", id, h.fleet, h.address)
 	if s.Cert != nil && s.ID == id && !h.replace {
-		revoked, err := h.revoked(ctx, pki.Serial(s.Cert))
+		revoked, err := h.isRevoked(ctx, pki.Serial(s.Cert))
 		if err != nil || !revoked {
 			return text, false, err
 		}
 	}
 
-	resp, err := h.token(ctx, &controllerv1.CreateTokenRequest{
+	resp, err := h.createToken(ctx, &controllerv1.CreateTokenRequest{
 		Name: h.name, Role: pki.RoleAgent, Addresses: []string{h.address}, Ttl: durationpb.New(tokenLife), Replace: h.replace,
-	}, func() (bool, error) { return h.agentCutOff(ctx) })
+	}, func() (bool, error) { return h.wasAgentEnrolmentInterrupted(ctx) })
 	if err != nil {
 		return "", false, err
 	}
@@ -106,17 +106,17 @@ func (h *addedHost) enrol(ctx context.Context) (string, bool, error) {
 	return text, true, nil
 }
 
-// revoked reports whether a certificate is revoked.
-func (h *addedHost) revoked(ctx context.Context, serial string) (bool, error) {
+// isRevoked reports whether a certificate is revoked.
+func (h *addedHost) isRevoked(ctx context.Context, serial string) (bool, error) {
 	resp, err := client.Ask(ctx, h.conn.Trust, &controllerv1.TrustRequest{})
 	return slices.ContainsFunc(resp.GetCertificates(), func(c *controllerv1.CertificateStatus) bool {
 		return c.GetSerial() == serial && c.GetRevoked() != nil
 	}), err
 }
 
-// token creates an enrolment token. A name that has a certificate gets a token only with --replace, or to finish an
+// createToken creates an enrolment token. A name that has a certificate gets a token only with --replace, or to finish an
 // interrupted enrolment. cut reports whether the host looks like one whose enrolment was interrupted.
-func (h *addedHost) token(ctx context.Context, req *controllerv1.CreateTokenRequest, cut func() (bool, error)) (*controllerv1.CreateTokenResponse, error) {
+func (h *addedHost) createToken(ctx context.Context, req *controllerv1.CreateTokenRequest, cut func() (bool, error)) (*controllerv1.CreateTokenResponse, error) {
 	resp, err := client.Ask(ctx, h.conn.CreateToken, req)
 	if !errors.Is(err, errdefs.ErrExists) {
 		return resp, err
@@ -124,7 +124,7 @@ func (h *addedHost) token(ctx context.Context, req *controllerv1.CreateTokenRequ
 
 	was, cerr := cut()
 	if was && cerr == nil {
-		was, cerr = h.issuedForThisAddress(ctx, req)
+		was, cerr = h.wasIssuedForThisAddress(ctx, req)
 	}
 	if cerr != nil {
 		return nil, cerr
@@ -138,9 +138,9 @@ func (h *addedHost) token(ctx context.Context, req *controllerv1.CreateTokenRequ
 	return client.Ask(ctx, h.conn.CreateToken, req)
 }
 
-// agentCutOff reports whether an enrolment of the agent was interrupted before it wrote the certificate: the host
+// wasAgentEnrolmentInterrupted reports whether an enrolment of the agent was interrupted before it wrote the certificate: the host
 // has a key but no certificate, and no agent with its name answers.
-func (h *addedHost) agentCutOff(ctx context.Context) (bool, error) {
+func (h *addedHost) wasAgentEnrolmentInterrupted(ctx context.Context) (bool, error) {
 	if h.seen.Cert != nil {
 		return false, nil
 	}
@@ -152,9 +152,9 @@ func (h *addedHost) agentCutOff(ctx context.Context) (bool, error) {
 	return err == nil && !there, err
 }
 
-// issuedForThisAddress reports whether all valid certificates of the name came from tokens for this address, so
+// wasIssuedForThisAddress reports whether all valid certificates of the name came from tokens for this address, so
 // that no other host can hold them.
-func (h *addedHost) issuedForThisAddress(ctx context.Context, req *controllerv1.CreateTokenRequest) (bool, error) {
+func (h *addedHost) wasIssuedForThisAddress(ctx context.Context, req *controllerv1.CreateTokenRequest) (bool, error) {
 	tokens, err := client.Ask(ctx, h.conn.ListTokens, &controllerv1.ListTokensRequest{})
 	if err != nil {
 		return false, err
@@ -183,8 +183,8 @@ func (h *addedHost) issuedForThisAddress(ctx context.Context, req *controllerv1.
 	return len(given) > 0, nil
 }
 
-// start starts the agent, now and at each boot.
-func (h *addedHost) start(ctx context.Context) (string, bool, error) {
+// startAgent starts the agent, now and at each boot.
+func (h *addedHost) startAgent(ctx context.Context) (string, bool, error) {
 	s := h.seen.Agent
 	if s.Active && s.Enabled && !h.fresh {
 		return "hl-agent", false, nil
@@ -206,10 +206,10 @@ func (h *addedHost) startService(ctx context.Context, service string, active boo
 	return nil
 }
 
-// wait waits until the controller has found the agent by gossip and got an answer.
-func (h *addedHost) wait(ctx context.Context) (string, bool, error) {
+// waitUntilOnline waits until the controller has found the agent by gossip and got an answer.
+func (h *addedHost) waitUntilOnline(ctx context.Context) (string, bool, error) {
 	began := h.fresh || !h.seen.Agent.Active
-	bounded, cancel := context.WithTimeout(ctx, h.limit)
+	bounded, cancel := context.WithTimeout(ctx, h.timeout)
 	defer cancel()
 
 	last := "the controller has not discovered the host"
@@ -233,7 +233,7 @@ func (h *addedHost) wait(ctx context.Context) (string, bool, error) {
 				if degraded.IsZero() {
 					degraded = time.Now()
 				}
-				if began && time.Since(degraded) < degradedLimit {
+				if began && time.Since(degraded) < degradedTimeout {
 					break
 				}
 				h.warn("the host agent reports a problem: %s", is.GetReason())
@@ -250,5 +250,5 @@ func (h *addedHost) wait(ctx context.Context) (string, bool, error) {
 		return "", false, ctx.Err()
 	}
 	return "", false, errdefs.Errorf(errdefs.ErrUnavailable, "hl-agent was started, but is not online after %.0f s: %s%s\n  on the host: journalctl -u hl-agent\n  then try again: hlctl hosts add %s\n  add --replace if the host's certificate is refused",
-		h.limit.Seconds(), last, h.on.Journal(ctx, onhost.AgentService), h.target)
+		h.timeout.Seconds(), last, h.on.Journal(ctx, onhost.AgentService), h.target)
 }

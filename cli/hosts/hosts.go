@@ -136,7 +136,7 @@ func showHosts(env *command.Env, resp *controllerv1.StatusResponse) {
 		}
 		rows = append(rows, []terminal.Cell{
 			terminal.Plain(h.GetName()), {Text: words.HostState(state), Colour: Colours[state]}, terminal.Plain(since), terminal.Plain(h.GetAddress()), terminal.Plain(h.GetVersion()),
-			terminal.Plain(h.GetObservation().GetPveVersion()), terminal.Plain(clockOffset(h)), terminal.Plain(remark(problems[h.GetName()])),
+			terminal.Plain(h.GetObservation().GetPveVersion()), terminal.Plain(clockOffsetText(h)), terminal.Plain(hostProblemsText(problems[h.GetName()])),
 		})
 	}
 
@@ -147,8 +147,8 @@ func showHosts(env *command.Env, resp *controllerv1.StatusResponse) {
 	env.Table([]string{"HOST", "STATE", "SINCE", "ADDRESS", "AGENT", "PROXMOX", "CLOCK", ""}, rows)
 }
 
-// remark returns a host's problems, each with its way out.
-func remark(problems problem.List) string {
+// hostProblemsText returns a host's problems, each with its way out.
+func hostProblemsText(problems problem.List) string {
 	var lines []string
 	for _, p := range problems {
 		if p.Kind == problem.HostSilent && p.Fix.Host == "" {
@@ -159,8 +159,8 @@ func remark(problems problem.List) string {
 	return strings.Join(lines, "\n")
 }
 
-// clockOffset formats the offset of a host's clock, or returns "ok" for a small one.
-func clockOffset(h *homelabv1.HostStatus) string {
+// clockOffsetText formats the offset of a host's clock, or returns "ok" for a small one.
+func clockOffsetText(h *homelabv1.HostStatus) string {
 	const worthSaying = 100 // ms; the measurement itself is off by half a round trip
 	switch ms := h.GetClockOffsetMs(); {
 	case !problem.Answers(h):

@@ -55,7 +55,7 @@ func pauseRuns(ctx context.Context, env *command.Env, wait readiness, what strin
 
 	// A run may have begun just before the pause. End the pause to let it continue; the run reports what it
 	// skipped.
-	if err := h.check(ctx); err != nil {
+	if err := h.checkStillPaused(ctx); err != nil {
 		return nil, h.end(ctx, fmt.Errorf("nothing was done: %w", err))
 	}
 	return h, nil
@@ -69,8 +69,8 @@ func checkNoRun(status *controllerv1.StatusResponse) error {
 	return nil
 }
 
-// check returns an error unless the pause still holds and no run is in progress.
-func (h *runPause) check(ctx context.Context) error {
+// checkStillPaused returns an error unless the pause still holds and no run is in progress.
+func (h *runPause) checkStillPaused(ctx context.Context) error {
 	now, err := h.env.Status(ctx, false, false)
 	if err != nil {
 		return err

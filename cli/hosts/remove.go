@@ -31,19 +31,19 @@ import (
 
 // removal takes one host out of the fleet.
 type removal struct {
-	env             *command.Env
-	name            string
-	at              string // the SSH target from --ssh
-	ssh             command.SSHFlags
-	noSSH           bool
-	purge           bool
-	yes, dryRun     bool
-	status          *controllerv1.StatusResponse
-	was             *homelabv1.HostStatus  // nil if the status no longer lists the host
-	on              *onhost.Host           // nil if SSH does not answer, or with --no-ssh
-	silent          string                 // why on is nil
-	subjects        []string               // the ROLE@NAME whose certificates are revoked
-	otherController *client.LiveController // a controller that is not on the host
+	env               *command.Env
+	name              string
+	at                string // the SSH target from --ssh
+	ssh               command.SSHFlags
+	noSSH             bool
+	purge             bool
+	yes, dryRun       bool
+	status            *controllerv1.StatusResponse
+	was               *homelabv1.HostStatus  // nil if the status no longer lists the host
+	on                *onhost.Host           // nil if SSH does not answer, or with --no-ssh
+	unreachableReason string                 // why on is nil
+	subjects          []string               // the ROLE@NAME whose certificates are revoked
+	otherController   *client.LiveController // a controller that is not on the host
 	// controller is the name of the controller on the host, and address is its IP:PORT. They are empty if there is
 	// none, or if they are unknown.
 	controller, address string
@@ -122,7 +122,7 @@ last. If remove is interrupted, run it again. To add the host again: hlctl hosts
 }
 
 func (r *removal) run(ctx context.Context) (err error) {
-	if err := r.look(ctx); err != nil {
+	if err := r.inspectHostAndFleet(ctx); err != nil {
 		return err
 	}
 	if r.on != nil {
@@ -130,7 +130,7 @@ func (r *removal) run(ctx context.Context) (err error) {
 	}
 
 	if r.env.Format == "table" {
-		r.announce()
+		r.showPlan()
 	}
 	if r.dryRun {
 		return r.env.EndDryRun(r.plan())
@@ -151,26 +151,26 @@ func (r *removal) run(ctx context.Context) (err error) {
 			err = r.removeLast(away)
 		}
 	} else {
-		err = pause.end(ctx, r.carryOut(away))
+		err = pause.end(ctx, r.removeHost(away))
 	}
 	if err != nil {
 		return err
 	}
 
 	if !r.last {
-		r.doc.Replaced = r.replacements(ctx)
+		r.doc.Replaced = r.plannedGuestHosts(ctx)
 	}
-	return r.env.Print(r.doc, r.report)
+	return r.env.Print(r.doc, r.showResult)
 }
 
-func (r *removal) say(format string, args ...any) {
+func (r *removal) printLine(format string, args ...any) {
 	if r.env.Format == "table" {
 		r.env.Printf(format+"\n", args...)
 	}
 }
 
-// look inspects the host and the fleet, and refuses a removal that is not allowed. It changes nothing.
-func (r *removal) look(ctx context.Context) error {
+// inspectHostAndFleet inspects the host and the fleet, and refuses a removal that is not allowed. It changes nothing.
+func (r *removal) inspectHostAndFleet(ctx context.Context) error {
 	c, err := r.env.Connect(ctx)
 	if err != nil {
 		return err
@@ -203,7 +203,7 @@ func (r *removal) look(ctx context.Context) error {
 	if err := r.openShell(ctx); err != nil {
 		return err
 	}
-	r.doc = removalDoc{Name: r.name, Package: "kept", Silent: r.silent, Revoked: []string{}, Late: []string{}, Left: r.remainingVMs(), Kept: []string{}}
+	r.doc = removalDoc{Name: r.name, Package: "kept", Silent: r.unreachableReason, Revoked: []string{}, Late: []string{}, Left: r.remainingVMs(), Kept: []string{}}
 	if r.controller, err = r.controllerOn(ctx, valid); err != nil {
 		return err
 	}
@@ -253,12 +253,12 @@ func subjectsOf(trust *controllerv1.TrustResponse) (all, valid map[string]bool) 
 // key is an error, which the user must resolve.
 func (r *removal) openShell(ctx context.Context) error {
 	if r.noSSH {
-		r.silent = "SSH was not used (--no-ssh)"
+		r.unreachableReason = "SSH was not used (--no-ssh)"
 		return nil
 	}
 	target, noTarget := sshTarget(r.name, r.at, r.was)
 	if noTarget != nil {
-		r.silent = noTarget.Error()
+		r.unreachableReason = noTarget.Error()
 		return nil //nolint:nilerr // a host without an address is only locked out
 	}
 
@@ -268,7 +268,7 @@ func (r *removal) openShell(ctx context.Context) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, errdefs.ErrUnavailable) && ctx.Err() == nil:
-		r.silent = human.FirstLine(err.Error())
+		r.unreachableReason = human.FirstLine(err.Error())
 		return nil
 	}
 	return fmt.Errorf("%w\n  nothing was done; to lock the host out without SSH: hlctl hosts remove %s --no-ssh", err, r.name)
@@ -328,7 +328,7 @@ func (r *removal) checkLast(controller string, valid map[string]bool) error {
   or, to remove homelab from all hosts, start with the others: hlctl hosts remove %s`, r.name, controller, human.Enumerate(others), others[0])
 	case r.on == nil:
 		return errdefs.Errorf(errdefs.ErrRefused, `nothing was done: %s has the last controller (%s), so it can only be removed over SSH: %s
-  give its SSH address: hlctl hosts remove %[1]s --ssh root@HOST`, r.name, controller, r.silent)
+  give its SSH address: hlctl hosts remove %[1]s --ssh root@HOST`, r.name, controller, r.unreachableReason)
 	}
 
 	r.last = true
@@ -405,7 +405,7 @@ func (r *removal) confirm(ctx context.Context) error {
 func (r *removal) plan() (p command.OwnPlan) {
 	switch {
 	case r.on == nil:
-		p.Skip(r.name, "everything on the host keeps running: "+r.silent)
+		p.Skip(r.name, "everything on the host keeps running: "+r.unreachableReason)
 	case r.purge:
 		p.Add(command.Step{Action: "uninstall", Host: r.name, Reason: "the package is removed with its data", Destroys: true})
 	default:
@@ -427,27 +427,27 @@ func (r *removal) plan() (p command.OwnPlan) {
 	return p
 }
 
-// announce prints what will be done.
-func (r *removal) announce() {
+// showPlan prints what will be done.
+func (r *removal) showPlan() {
 	switch {
 	case r.on == nil:
-		r.say("%s will only be locked out, and everything on it keeps running: %s", r.name, r.silent)
+		r.printLine("%s will only be locked out, and everything on it keeps running: %s", r.name, r.unreachableReason)
 	case r.on.Installed == "":
-		r.say("%s: the package is already removed", r.name)
+		r.printLine("%s: the package is already removed", r.name)
 	case r.purge:
-		r.say("%s: stop the host agent and controller, and remove package %s with its data", r.name, r.on.Installed)
+		r.printLine("%s: stop the host agent and controller, and remove package %s with its data", r.name, r.on.Installed)
 	default:
-		r.say("%s: stop the host agent and controller, and remove package %s", r.name, r.on.Installed)
+		r.printLine("%s: stop the host agent and controller, and remove package %s", r.name, r.on.Installed)
 	}
 
 	if r.last {
-		r.say("  this is the last host, with the last controller %s", r.controller)
+		r.printLine("  this is the last host, with the last controller %s", r.controller)
 	}
 	if len(r.subjects) > 0 {
-		r.say("  revoke the certificates of %s", human.Enumerate(r.subjects))
+		r.printLine("  revoke the certificates of %s", human.Enumerate(r.subjects))
 	}
 	if r.snapshots != "" {
-		r.say("%s", r.env.After("  ", r.snapshots))
+		r.printLine("%s", r.env.After("  ", r.snapshots))
 	}
 
 	if len(r.doc.Left) > 0 {
@@ -455,18 +455,18 @@ func (r *removal) announce() {
 		if !problem.Answers(r.was) {
 			seen = " (last known state)"
 		}
-		r.say("  these guests are not changed, but will no longer be managed%s:", seen)
+		r.printLine("  these guests are not changed, but will no longer be managed%s:", seen)
 		for _, l := range r.doc.Left {
 			power := "state unknown"
 			if l.Power != nil {
 				power = *l.Power
 			}
-			r.say("    %s (VM %d), %s", l.name, l.VMID, power)
+			r.printLine("    %s (VM %d), %s", l.name, l.VMID, power)
 		}
 	}
 }
 
-func (r *removal) carryOut(ctx context.Context) error {
+func (r *removal) removeHost(ctx context.Context) error {
 	if r.on != nil {
 		if err := r.uninstall(ctx); err != nil {
 			return fmt.Errorf("host %s: %w\n  the host agent and controller may be stopped, but the certificates are not revoked yet\n  to try again: hlctl hosts remove %s", r.name, err, r.name)
@@ -493,7 +493,7 @@ func (r *removal) carryOut(ctx context.Context) error {
 		return fmt.Errorf("the certificates are revoked, but %s still knows the gossip key: %w\n  to rotate the key: hlctl trust rotate-gossip", r.name, err)
 	}
 	r.doc.Late = append(r.doc.Late, rotated.GetLate()...)
-	r.dropAddress()
+	r.removeControllerFromConfig()
 
 	if r.controller == "" {
 		return nil
@@ -530,24 +530,24 @@ func (r *removal) uninstall(ctx context.Context) error {
 	return nil
 }
 
-// report prints what was done, and what is left to do.
-func (r *removal) report() {
-	r.say("%s is removed.", r.name)
+// showResult prints what was done, and what is left to do.
+func (r *removal) showResult() {
+	r.printLine("%s is removed.", r.name)
 	if len(r.doc.Kept) > 0 {
-		r.say("This data cannot be recreated, so it was kept on the host:\n  %s", strings.Join(r.doc.Kept, "\n  "))
+		r.printLine("This data cannot be recreated, so it was kept on the host:\n  %s", strings.Join(r.doc.Kept, "\n  "))
 	}
 	if r.last {
-		r.reportLast()
+		r.showLastHostResult()
 		return
 	}
 
 	if len(r.doc.Late) > 0 {
-		r.say("These hosts will receive the new gossip key later: %s", strings.Join(r.doc.Late, ", "))
+		r.printLine("These hosts will receive the new gossip key later: %s", strings.Join(r.doc.Late, ", "))
 	}
 	if r.on == nil {
-		r.say("The host agent was not stopped. When the host is reachable again: hlctl hosts remove %s --ssh root@HOST", r.name)
+		r.printLine("The host agent was not stopped. When the host is reachable again: hlctl hosts remove %s --ssh root@HOST", r.name)
 	}
-	r.reportGuests()
+	r.showGuestOutcomes()
 	if r.controller == "" {
 		return
 	}
@@ -556,32 +556,32 @@ func (r *removal) report() {
 	if r.dropped != "" {
 		next = r.address + " is removed from " + r.dropped
 	}
-	r.say("Controller %s is removed: %s. If it is in the seeds of other hosts, remove it there too.", r.controller, next)
+	r.printLine("Controller %s is removed: %s. If it is in the seeds of other hosts, remove it there too.", r.controller, next)
 	if r.doc.Needed != "" {
-		r.say("%s", r.doc.Needed)
+		r.printLine("%s", r.doc.Needed)
 	}
 	if r.doc.Package != "purged" {
-		r.say("The host still has fleet.key and the key of an issuing CA in its state folder; if others may have read them: hlctl trust rotate-ca")
+		r.printLine("The host still has fleet.key and the key of an issuing CA in its state folder; if others may have read them: hlctl trust rotate-ca")
 	}
 }
 
-// reportLast prints what remains after the last host is removed.
-func (r *removal) reportLast() {
-	r.say("homelab is removed from all hosts. What is left:")
+// showLastHostResult prints what remains after the last host is removed.
+func (r *removal) showLastHostResult() {
+	r.printLine("homelab is removed from all hosts. What is left:")
 	if len(r.doc.Left) > 0 {
-		r.say("  on %s: the VMs listed above, with their disks; to see them: qm list", r.name)
+		r.printLine("  on %s: the VMs listed above, with their disks; to see them: qm list", r.name)
 	}
 	if r.doc.Package != "purged" {
-		r.say("  on %s: its data and keys; to remove them: dpkg --purge homelab", r.name)
+		r.printLine("  on %s: its data and keys; to remove them: dpkg --purge homelab", r.name)
 	}
 	if c, err := r.env.LoadContext(); err == nil {
-		r.say("  on this machine: %s, and the keys next to it", c.Where)
+		r.printLine("  on this machine: %s, and the keys next to it", c.Where)
 	}
 }
 
-// dropAddress removes the controller from hlctl's configuration, so that no command waits for that controller.
+// removeControllerFromConfig removes the controller from hlctl's configuration, so that no command waits for that controller.
 // On failure, the final report asks the user to remove the address by hand.
-func (r *removal) dropAddress() {
+func (r *removal) removeControllerFromConfig() {
 	c, err := r.env.LoadContext()
 	if err != nil || r.address == "" {
 		return

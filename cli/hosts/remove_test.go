@@ -19,9 +19,9 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// leaving returns a fleet of two hosts whose certificates count, each of one serial number,
+// newRemovalRig returns a fleet of two hosts whose certificates count, each of one serial number,
 // and a controller that is on neither.
-func leaving(t *testing.T) (*hostsRig, []*onhosttest.Host) {
+func newRemovalRig(t *testing.T) (*hostsRig, []*onhosttest.Host) {
 	t.Helper()
 	r := newHostsRig(t)
 	hosts := []*onhosttest.Host{r.Member("pve1", "1.2.0"), r.Member("pve2", "1.2.0")}
@@ -43,8 +43,8 @@ func (r *hostsRig) remove(m *onhosttest.Host, args ...string) clitest.Result {
 	return r.Run(append([]string{"hosts", "remove", m.Hostname, "--ssh", m.Target()}, args...)...)
 }
 
-// untouched fails the test unless nothing was done to the fleet.
-func (r *hostsRig) untouched(m *onhosttest.Host) {
+// wantFleetUntouched fails the test unless nothing was done to the fleet.
+func (r *hostsRig) wantFleetUntouched(m *onhosttest.Host) {
 	r.T.Helper()
 	if did := m.Done(); did != "" {
 		r.T.Errorf("changes on the host = %q, want none", did)
@@ -53,11 +53,11 @@ func (r *hostsRig) untouched(m *onhosttest.Host) {
 	r.wantNoPause()
 }
 
-func TestARemovedHostHasNoPackageNoCertificateAndNoGossipKey(t *testing.T) {
-	r, hosts := leaving(t)
+func TestRemovedHostHasNoPackageNoCertificateAndNoGossipKey(t *testing.T) {
+	r, hosts := newRemovalRig(t)
 	clitest.Fails(t, r.remove(hosts[1]), "confirm with --yes")
 	clitest.Wants(t, r.remove(hosts[1], "--yes", "--dry-run", "-o", "json"), 2, "uninstall/pve2", "revoke/pve2/agent@pve2")
-	r.untouched(hosts[1])
+	r.wantFleetUntouched(hosts[1])
 
 	hosts[1].Before = func(argv []string) {
 		r.wantLockedOut(0) // not before the last command on the host
@@ -109,8 +109,8 @@ The Spec still has k3s-1 and k3s-2 on the removed host. Set another host or
 	clitest.Fails(t, r.Run("hosts", "remove", "pve9"), "there is no host pve9 (there are pve1, pve2)")
 }
 
-func TestASilentHostIsLockedOutOnly(t *testing.T) {
-	r, hosts := leaving(t)
+func TestUnreachableHostIsOnlyLockedOut(t *testing.T) {
+	r, hosts := newRemovalRig(t)
 	hosts[1].PowerOff()
 	got := r.remove(hosts[1], "--yes")
 	clitest.Succeeds(t, got, "no longer be managed (last known state):\n    k3s-1 (VM 201), running\n",
@@ -134,26 +134,26 @@ func TestASilentHostIsLockedOutOnly(t *testing.T) {
 	}
 }
 
-func TestTheLastControllerIsNotRemoved(t *testing.T) {
-	r, hosts := leaving(t)
+func TestLastControllerIsNotRemoved(t *testing.T) {
+	r, hosts := newRemovalRig(t)
 	hosts[0].HaveController("controller-1")
 	clitest.Fails(t, r.remove(hosts[0], "--yes"), "nothing was done: pve1 has the last reachable controller (controller-1)", "hlctl hosts add --controller")
-	r.untouched(hosts[0])
+	r.wantFleetUntouched(hosts[0])
 	// An unreachable host is known by its address, or by its name.
 	address, _, _ := strings.Cut(r.Address, ":")
 	r.Fleet.Hosts[0].Address = address + ":8400"
 	clitest.Fails(t, r.Run("hosts", "remove", "pve1", "--yes", "--no-ssh"), "the last reachable controller")
-	r.untouched(hosts[0])
+	r.wantFleetUntouched(hosts[0])
 }
 
-func TestTheLastHostGoesWithItsController(t *testing.T) {
-	r, hosts := leaving(t)
+func TestLastHostIsRemovedWithItsController(t *testing.T) {
+	r, hosts := newRemovalRig(t)
 	hosts[1].HaveController("controller-1")
 	r.Trusted.Certificates = slices.Delete(r.Trusted.Certificates, 1, 2) // pve1 was removed before
 	address, _, _ := strings.Cut(r.Address, ":")
 	r.Fleet.Hosts[1].Address = address + ":8400"
 	clitest.Fails(t, r.Run("hosts", "remove", "pve2", "--yes", "--no-ssh"), "nothing was done", "can only be removed over SSH", "hlctl hosts remove pve2 --ssh root@HOST")
-	r.untouched(hosts[1])
+	r.wantFleetUntouched(hosts[1])
 
 	hosts[1].Before = func([]string) {
 		if r.Paused != "" {
@@ -194,7 +194,7 @@ func (second) RevokeCertificate(context.Context, *controllerv1.RevokeCertificate
 }
 
 func TestOneOfTwoControllersIsRemovedByTheOther(t *testing.T) {
-	r, hosts := leaving(t)
+	r, hosts := newRemovalRig(t)
 	hosts[0].HaveController("controller-2")
 	r.Issue("second", pki.Identity{Role: pki.RoleController, Name: "controller-2"}, time.Hour)
 	r.Trusted.Certificates = append(r.Trusted.Certificates, &controllerv1.CertificateStatus{Role: "controller", Name: "controller-2", Serial: "1e"})
@@ -221,11 +221,11 @@ func TestOneOfTwoControllersIsRemovedByTheOther(t *testing.T) {
 	}
 }
 
-func TestNoHostIsRemovedDuringARun(t *testing.T) {
-	r, hosts := leaving(t)
+func TestRemoveChangesNoHostDuringARun(t *testing.T) {
+	r, hosts := newRemovalRig(t)
 	r.Fleet.Run = 7
 	clitest.Fails(t, r.remove(hosts[1], "--yes"), "nothing was done: run 7 is still running")
-	r.untouched(hosts[1])
+	r.wantFleetUntouched(hosts[1])
 	// One that begins at the last moment.
 	r.Fleet.Run = 0
 	hosts[1].Before = func([]string) {
@@ -234,11 +234,11 @@ func TestNoHostIsRemovedDuringARun(t *testing.T) {
 		r.Fleet.Run = 8
 	}
 	clitest.Fails(t, r.remove(hosts[1], "--yes"), "nothing was done: run 8 is still running")
-	r.untouched(hosts[1])
+	r.wantFleetUntouched(hosts[1])
 }
 
 func TestRemoveRevokesNothingIfTheUninstallFails(t *testing.T) {
-	r, hosts := leaving(t)
+	r, hosts := newRemovalRig(t)
 	hosts[1].Fails["dpkg --remove"] = "dpkg: error: the archive is damaged"
 	got := r.remove(hosts[1], "--yes")
 	clitest.Fails(t, got, "dpkg --remove: exit 2: dpkg: error: the archive is damaged\n  the host agent and controller may be stopped, but the certificates are not revoked yet\n  to try again: hlctl hosts remove pve2")
@@ -253,7 +253,7 @@ func TestRemoveRevokesNothingIfTheUninstallFails(t *testing.T) {
 }
 
 func TestRemoveNamesTheNextStepIfItLosesTheController(t *testing.T) {
-	r, hosts := leaving(t)
+	r, hosts := newRemovalRig(t)
 	r.ready.release = time.Millisecond
 	hosts[1].Before = func(argv []string) {
 		if slices.Contains(argv, "--remove") { // from here on nobody lets us in
@@ -273,7 +273,7 @@ func TestRemoveNamesTheNextStepIfItLosesTheController(t *testing.T) {
 }
 
 func TestCtrlCAtTheQuestionRemovesNothing(t *testing.T) {
-	r, hosts := leaving(t)
+	r, hosts := newRemovalRig(t)
 	ctx, stop := context.WithCancel(t.Context())
 	question := &clitest.Buffer{Tell: func(all string) {
 		if strings.Contains(all, "Remove pve2 from the fleet?") {
@@ -284,7 +284,7 @@ func TestCtrlCAtTheQuestionRemovesNothing(t *testing.T) {
 		env.InIsTerm = true
 		env.ErrOut = question
 	}, "hosts", "remove", "pve2", "--ssh", hosts[1].Target()))
-	r.untouched(hosts[1])
+	r.wantFleetUntouched(hosts[1])
 
 	got := r.RunWith(t.Context(), strings.NewReader("y\n"), func(env *command.Env) { env.InIsTerm = true }, "hosts", "remove", "pve2", "--ssh", hosts[1].Target())
 	clitest.Succeeds(t, got)
@@ -299,11 +299,11 @@ type forever struct{}
 func (forever) Read([]byte) (int, error) { select {} }
 
 func TestAnotherHostIsNotRemovedInItsPlace(t *testing.T) {
-	r, hosts := leaving(t)
+	r, hosts := newRemovalRig(t)
 	for _, purge := range [][]string{nil, {"--purge"}} {
 		got := r.Run(append([]string{"hosts", "remove", "pve1", "--ssh", hosts[1].Target(), "--yes"}, purge...)...)
 		clitest.Fails(t, got, "is not pve1: its /etc/homelab/agent.yaml has the name pve2", "nothing was done")
-		r.untouched(hosts[1])
+		r.wantFleetUntouched(hosts[1])
 		// Its data are somebody's too, when the package is gone.
 		clitest.Succeeds(t, r.remove(hosts[1], "--yes"))
 		hosts[1].Done()
@@ -313,7 +313,7 @@ func TestAnotherHostIsNotRemovedInItsPlace(t *testing.T) {
 }
 
 func TestRemoveWarnsOfTheSnapshotsOnTheHost(t *testing.T) {
-	r, hosts := leaving(t)
+	r, hosts := newRemovalRig(t)
 	r.Snaps = &controllerv1.ListSnapshotsResponse{Snapshots: []*homelabv1.Snapshot{
 		{Name: "new", Host: "pve1"}, {Name: "new", Host: "pve2"}, {Name: "old", Host: "pve2"},
 	}}

@@ -9,8 +9,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// guests returns the Spec's guests on the host.
-func (r *removal) guests() (names []string) {
+// guestsOnHost returns the Spec's guests on the host.
+func (r *removal) guestsOnHost() (names []string) {
 	for _, g := range r.status.GetGuests() {
 		if g.GetHost() == r.name {
 			names = append(names, g.GetName())
@@ -19,10 +19,10 @@ func (r *removal) guests() (names []string) {
 	return names
 }
 
-// replacements asks for the plan of the next apply, and returns the new host of each guest that gets one. The removal
+// plannedGuestHosts asks for the plan of the next apply, and returns the new host of each guest that gets one. The removal
 // is done by now, so an error only makes the report less exact.
-func (r *removal) replacements(ctx context.Context) map[string]string {
-	guests := r.guests()
+func (r *removal) plannedGuestHosts(ctx context.Context) map[string]string {
+	guests := r.guestsOnHost()
 	if len(guests) == 0 {
 		return nil
 	}
@@ -46,10 +46,10 @@ func (r *removal) replacements(ctx context.Context) map[string]string {
 	return hosts
 }
 
-// reportGuests says what the next apply does with the host's guests.
-func (r *removal) reportGuests() {
+// showGuestOutcomes says what the next apply does with the host's guests.
+func (r *removal) showGuestOutcomes() {
 	var moved, staying []string
-	for _, name := range r.guests() {
+	for _, name := range r.guestsOnHost() {
 		if host := r.doc.Replaced[name]; host != "" {
 			moved = append(moved, name+" on "+host)
 		} else {
@@ -59,9 +59,9 @@ func (r *removal) reportGuests() {
 
 	const most = 6
 	if len(moved) > 0 {
-		r.say("%s", r.env.Wrap("Once the host's VMs are off, the next apply creates "+human.Abbreviate(moved, most)+", with new disks and the same addresses. To see what is lost: hlctl plan", 2))
+		r.printLine("%s", r.env.Wrap("Once the host's VMs are off, the next apply creates "+human.Abbreviate(moved, most)+", with new disks and the same addresses. To see what is lost: hlctl plan", 2))
 	}
 	if len(staying) > 0 {
-		r.say("%s", r.env.Wrap("The Spec still has "+human.Abbreviate(staying, most)+" on the removed host. Set another host or delete the entry, then run: hlctl plan", 2))
+		r.printLine("%s", r.env.Wrap("The Spec still has "+human.Abbreviate(staying, most)+" on the removed host. Set another host or delete the entry, then run: hlctl plan", 2))
 	}
 }

@@ -26,7 +26,7 @@ type hostsRig struct {
 }
 
 // patient waits long, since the machine that runs the tests may be busy.
-var patient = readiness{limit: 30 * time.Second, poll: time.Millisecond, looks: 2, release: 5 * time.Second}
+var patient = readiness{timeout: 30 * time.Second, poll: time.Millisecond, probes: 2, release: 5 * time.Second}
 
 func newHostsRig(t *testing.T) *hostsRig {
 	t.Helper()
@@ -35,9 +35,9 @@ func newHostsRig(t *testing.T) *hostsRig {
 	return r
 }
 
-// beginFleet has hlctl init make the folder of controller c1, and puts it and the fleet's key
+// initFleet has hlctl init make the folder of controller c1, and puts it and the fleet's key
 // beside the rig's configuration.
-func (r *hostsRig) beginFleet() {
+func (r *hostsRig) initFleet() {
 	r.T.Helper()
 	env := r.Env(strings.NewReader(""), io.Discard, os.Stderr)
 	code := env.Run(context.Background(), clitest.Root(env, setup.Command(env)),

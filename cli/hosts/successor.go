@@ -20,7 +20,7 @@ type Successor struct{ host *addedHost }
 
 // NewSuccessor adds the flags for SSH and for the package to a command.
 func NewSuccessor(env *command.Env, cmd *cobra.Command) *Successor {
-	o := &hostsAdd{env: env, limit: onlineLimit, poll: onlinePoll, port: client.ControllerPort}
+	o := &hostsAdd{env: env, timeout: onlineTimeout, poll: onlinePoll, port: client.ControllerPort}
 	cmd.Flags().StringVar(&o.from, "package", "", "folder with the package (default that of hlctl, then "+onhost.SharedPackages+")")
 	cmd.Flags().StringVar(&o.checksum, "checksum", "", "SHA-256 of the package, if it is not the one that belongs to this hlctl")
 	o.ssh.Add(cmd)
@@ -82,8 +82,8 @@ func (s *Successor) Install(ctx context.Context, dir string, replaceAgent bool) 
 	}
 	h.replace = replaceAgent
 	h.began = h.env.Now()
-	defer h.clear()
-	return h.runSteps(ctx, h.changes())
+	defer h.clearProgress()
+	return h.runSteps(ctx, h.changeSteps())
 }
 
 // Close ends the connections.

@@ -23,17 +23,17 @@ import (
 
 // readiness configures the waits for daemons.
 type readiness struct {
-	// limit is how long a host may take to come online with the installed version.
-	limit time.Duration
+	// timeout is how long a host may take to come online with the installed version.
+	timeout time.Duration
 	// poll is the polling interval. looks is how many checks in a row must succeed, which catches a daemon that
 	// dies a second after its start.
-	poll  time.Duration
-	looks int
+	poll   time.Duration
+	probes int
 	// release is how long hlctl retries to end its pause, because a controller may be starting.
 	release time.Duration
 }
 
-var defaultReadiness = readiness{limit: 60 * time.Second, poll: time.Second, looks: 3, release: 30 * time.Second}
+var defaultReadiness = readiness{timeout: 60 * time.Second, poll: time.Second, probes: 3, release: 30 * time.Second}
 
 // upgrade replaces the package on hosts, one after the other.
 type upgrade struct {
@@ -47,13 +47,13 @@ type upgrade struct {
 	downgrade  bool              // allow a downgrade
 
 	pkg   onhost.Package // Data is read only if a host needs it
-	hosts []*upgraded
+	hosts []*hostUpgrade
 	pause *runPause
 	wait  readiness
 }
 
-// upgraded is the state and the result of one host.
-type upgraded struct {
+// hostUpgrade is the state and the result of one host.
+type hostUpgrade struct {
 	name   string
 	was    *homelabv1.HostStatus
 	on     *onhost.Host // nil if the host was not reached
@@ -160,15 +160,15 @@ func (u *upgrade) run(ctx context.Context) error {
 		return fmt.Errorf("nothing was done: %w", err)
 	}
 
-	if err := u.choose(status); err != nil {
+	if err := u.selectHosts(status); err != nil {
 		return err
 	}
 	defer u.close()
-	if err := u.look(ctx); err != nil {
+	if err := u.inspectHosts(ctx); err != nil {
 		return err
 	}
 
-	if len(u.due()) > 0 {
+	if len(u.pendingHosts()) > 0 {
 		if u.pkg, err = wanted.Read(ctx, func(text string) { fmt.Fprintln(u.env.ErrOut, text) }); err != nil {
 			return err
 		}
@@ -177,32 +177,32 @@ func (u *upgrade) run(ctx context.Context) error {
 		return err
 	}
 
-	err = u.carryOut(ctx)
+	err = u.upgradeHosts(ctx)
 	if u.env.Format != "table" {
 		err = errors.Join(u.env.Print(u.docs(), nil), err)
 	}
 	if err != nil {
 		return err
 	}
-	return u.verdict()
+	return u.reportOutcome()
 }
 
-// say prints a line, unless the output is JSON or YAML.
-func (u *upgrade) say(format string, args ...any) {
+// printLine prints a line, unless the output is JSON or YAML.
+func (u *upgrade) printLine(format string, args ...any) {
 	if u.env.Format == "table" {
 		u.env.Printf(format+"\n", args...)
 	}
 }
 
-// choose selects the hosts to upgrade.
-func (u *upgrade) choose(status *controllerv1.StatusResponse) error {
+// selectHosts selects the hosts to upgrade.
+func (u *upgrade) selectHosts(status *controllerv1.StatusResponse) error {
 	var known []string
 	for _, h := range status.GetHosts() {
 		known = append(known, h.GetName())
 		if len(u.names) > 0 && !slices.Contains(u.names, h.GetName()) {
 			continue
 		}
-		host := &upgraded{name: h.GetName(), was: h, result: resultUntouched}
+		host := &hostUpgrade{name: h.GetName(), was: h, result: resultUntouched}
 		if h.GetState() == homelabv1.HostState_HOST_STATE_DISABLED {
 			host.result = resultUnchanged
 			host.reason = "the host is disabled in the Spec, so an upgrade could not be verified"
@@ -226,15 +226,15 @@ func (u *upgrade) choose(status *controllerv1.StatusResponse) error {
 	return nil
 }
 
-// look inspects the hosts, and changes nothing. It skips a host that does not answer, and fails if a host refuses
+// inspectHosts inspects the hosts, and changes nothing. It skips a host that does not answer, and fails if a host refuses
 // the login.
-func (u *upgrade) look(ctx context.Context) error {
+func (u *upgrade) inspectHosts(ctx context.Context) error {
 	controllers, err := u.env.LiveControllers(ctx)
 	if err != nil {
 		return err
 	}
 
-	u.say("hlctl %s has package %s", version.String(), u.pkg.Version)
+	u.printLine("hlctl %s has package %s", version.String(), u.pkg.Version)
 	for _, h := range u.hosts {
 		if h.result != resultUntouched {
 			continue
@@ -252,29 +252,29 @@ func (u *upgrade) look(ctx context.Context) error {
 		case err != nil:
 			return fmt.Errorf("host %s: %w", h.name, err)
 		}
-		if err := u.plan(ctx, h, controllers); err != nil {
+		if err := u.planHost(ctx, h, controllers); err != nil {
 			return fmt.Errorf("host %s: %w", h.name, err)
 		}
 	}
 
 	// Hosts with a controller come last, so that a controller that is known to work checks the other hosts.
-	slices.SortStableFunc(u.hosts, func(a, b *upgraded) int {
-		return b2i(a.hasController()) - b2i(b.hasController())
+	slices.SortStableFunc(u.hosts, func(a, b *hostUpgrade) int {
+		return boolToInt(a.hasController()) - boolToInt(b.hasController())
 	})
 	return nil
 }
 
-func b2i(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-func (h *upgraded) hasController() bool { return h.on != nil && h.on.Controller != "" }
+func (h *hostUpgrade) hasController() bool { return h.on != nil && h.on.Controller != "" }
 
-// plan decides whether a host that answers is upgraded, skipped or unchanged.
-func (u *upgrade) plan(ctx context.Context, h *upgraded, controllers []*client.LiveController) error {
+// planHost decides whether a host that answers is upgraded, skipped or unchanged.
+func (u *upgrade) planHost(ctx context.Context, h *hostUpgrade, controllers []*client.LiveController) error {
 	if h.on.Installed == "" {
 		h.result = resultSkipped
 		h.reason = "the package is not installed; to install it: hlctl hosts add"
@@ -305,20 +305,20 @@ func (u *upgrade) plan(ctx context.Context, h *upgraded, controllers []*client.L
 		}
 	}
 
-	u.say("  %s: package %s, %s", h.name, h.on.Installed, runs)
+	u.printLine("  %s: package %s, %s", h.name, h.on.Installed, runs)
 	if h.on.Installed == u.pkg.Version {
 		if why == "" {
 			h.result = resultUnchanged
 			return nil
 		}
-		u.say("    the package is installed, but its version is not running: %s", why)
+		u.printLine("    the package is installed, but its version is not running: %s", why)
 		return nil
 	}
 	return u.checkReplacement(ctx, h)
 }
 
 // checkReplacement checks that the package can replace a host's other version, and finds a way to roll back.
-func (u *upgrade) checkReplacement(ctx context.Context, h *upgraded) error {
+func (u *upgrade) checkReplacement(ctx context.Context, h *hostUpgrade) error {
 	unfit, err := h.on.WrongArchitecture(ctx)
 	if err != nil {
 		return err
@@ -370,9 +370,9 @@ func (u *upgrade) confirmNoRollback(ctx context.Context) error {
 	return err
 }
 
-// carryOut upgrades the hosts that need it, under a pause.
-func (u *upgrade) carryOut(ctx context.Context) (err error) {
-	names := u.due()
+// upgradeHosts upgrades the hosts that need it, under a pause.
+func (u *upgrade) upgradeHosts(ctx context.Context) (err error) {
+	names := u.pendingHosts()
 	if len(names) == 0 {
 		return nil
 	}
@@ -380,7 +380,7 @@ func (u *upgrade) carryOut(ctx context.Context) (err error) {
 	if u.pause, err = pauseRuns(ctx, u.env, u.wait, "upgrade of "+strings.Join(names, ", ")+" to "+u.pkg.Version); err != nil {
 		return err
 	}
-	u.say("All changes are paused while hosts are upgraded.")
+	u.printLine("All changes are paused while hosts are upgraded.")
 	defer func() { err = u.pause.end(ctx, err) }()
 
 	for _, h := range u.hosts {
@@ -395,14 +395,14 @@ func (u *upgrade) carryOut(ctx context.Context) (err error) {
 			told()
 		}
 		if err != nil {
-			return u.stopped(err)
+			return u.stoppedError(err)
 		}
 	}
 	return nil
 }
 
-// due returns the hosts that are still to be upgraded.
-func (u *upgrade) due() []string {
+// pendingHosts returns the hosts that are still to be upgraded.
+func (u *upgrade) pendingHosts() []string {
 	var names []string
 	for _, h := range u.hosts {
 		if h.result == resultUntouched {
@@ -412,10 +412,10 @@ func (u *upgrade) due() []string {
 	return names
 }
 
-// stopped returns the error that ends the upgrade, with the hosts that were not touched.
-func (u *upgrade) stopped(err error) error {
+// stoppedError returns the error that ends the upgrade, with the hosts that were not touched.
+func (u *upgrade) stoppedError(err error) error {
 	text := err.Error()
-	left := u.due()
+	left := u.pendingHosts()
 	if errors.Is(err, context.Canceled) {
 		text = "interrupted"
 	}
@@ -425,16 +425,16 @@ func (u *upgrade) stopped(err error) error {
 	return &exit.Error{Code: exit.Failed, Err: errors.New(text)}
 }
 
-// verdict prints the skipped and unchanged hosts, and returns the exit code of an upgrade that ran to its end.
-func (u *upgrade) verdict() error {
+// reportOutcome prints the skipped and unchanged hosts, and returns the exit code of an upgrade that ran to its end.
+func (u *upgrade) reportOutcome() error {
 	count := make(map[string]int)
 	for _, h := range u.hosts {
 		count[h.result]++
 		switch {
 		case h.result == resultUnchanged && h.reason == "":
-			u.say("%s has %s already.", h.name, u.pkg.Version)
+			u.printLine("%s has %s already.", h.name, u.pkg.Version)
 		case h.result == resultUnchanged, h.result == resultSkipped:
-			u.say("%s was skipped: %s", h.name, u.env.Wrap(h.reason, 2))
+			u.printLine("%s was skipped: %s", h.name, u.env.Wrap(h.reason, 2))
 		}
 	}
 

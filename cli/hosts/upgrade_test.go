@@ -20,9 +20,9 @@ import (
 // installNew is the change that an upgrade makes on a host.
 const installNew = "install homelab_1.3.0_amd64.deb"
 
-// upgrading returns a fleet of three, with the controller on the first, and hlctl with a
+// newUpgradeRig returns a fleet of three, with the controller on the first, and hlctl with a
 // package of version 1.3.0.
-func upgrading(t *testing.T) (*hostsRig, []*onhosttest.Host) {
+func newUpgradeRig(t *testing.T) (*hostsRig, []*onhosttest.Host) {
 	t.Helper()
 	r := newHostsRig(t)
 	hosts := []*onhosttest.Host{r.Member("pve1", "1.2.0"), r.Member("pve2", "1.2.0"), r.Member("pve3", "1.2.0")}
@@ -43,17 +43,17 @@ func (r *hostsRig) upgrade(ctx context.Context, hosts []*onhosttest.Host, args .
 	return r.RunWith(ctx, strings.NewReader(""), nil, args...)
 }
 
-// ailing makes hosts that do not get well with 1.3.0, which are given up on soon. Those
+// makeUnhealthyAfterUpgrade makes hosts that do not get well with 1.3.0, which are given up on soon. Those
 // that do have as long.
-func (r *hostsRig) ailing(hosts ...*onhosttest.Host) {
-	r.ready.limit = time.Second
+func (r *hostsRig) makeUnhealthyAfterUpgrade(hosts ...*onhosttest.Host) {
+	r.ready.timeout = time.Second
 	for _, m := range hosts {
 		m.Sick["1.3.0"] = true
 	}
 }
 
 func TestHostsAreUpgradedOneAfterTheOtherWithTheControllerLast(t *testing.T) {
-	r, hosts := upgrading(t)
+	r, hosts := newUpgradeRig(t)
 	var order []string
 	for _, m := range hosts {
 		m.Before = func(argv []string) {
@@ -83,9 +83,9 @@ func TestHostsAreUpgradedOneAfterTheOtherWithTheControllerLast(t *testing.T) {
 	wantChanges(t, hosts, "", "", "")
 }
 
-func TestAHostThatIsNotReadyGetsItsOldPackageAndNoOtherIsTouched(t *testing.T) {
-	r, hosts := upgrading(t)
-	r.ailing(hosts[1])
+func TestUpgradeRollsBackAnUnreadyHostAndTouchesNoOther(t *testing.T) {
+	r, hosts := newUpgradeRig(t)
+	r.makeUnhealthyAfterUpgrade(hosts[1])
 	got := r.upgrade(t.Context(), hosts)
 	clitest.Fails(t, got)
 	wantChanges(t, hosts, "", installNew+", install homelab_1.2.0_amd64.deb", "")
@@ -106,14 +106,14 @@ func TestAHostThatIsNotReadyGetsItsOldPackageAndNoOtherIsTouched(t *testing.T) {
 	}
 }
 
-func TestAControllerThatDoesNotComeBackGetsItsOldPackageToo(t *testing.T) {
-	r, hosts := upgrading(t)
-	r.ailing(hosts[0])
+func TestUpgradeRollsBackAControllerThatDoesNotComeBack(t *testing.T) {
+	r, hosts := newUpgradeRig(t)
+	r.makeUnhealthyAfterUpgrade(hosts[0])
 	clitest.Fails(t, r.upgrade(t.Context(), hosts[:1], "pve1"), "controller controller-1 has version v1.2.0, not v1.3.0", "rolled back to 1.2.0, and the host is online")
 }
 
-func TestAPackageThatDpkgRefusesChangesNothing(t *testing.T) {
-	r, hosts := upgrading(t)
+func TestPackageThatDpkgRefusesChangesNothing(t *testing.T) {
+	r, hosts := newUpgradeRig(t)
 	hosts[1].Fails["dpkg --install "+onhost.KeptAt("1.3.0")] = "dpkg: error: the archive is damaged"
 	clitest.Fails(t, r.upgrade(t.Context(), hosts), "the host still has 1.2.0: ", "the archive is damaged", "not upgraded: pve3, pve1")
 	wantChanges(t, hosts, "", "", "")
@@ -121,21 +121,21 @@ func TestAPackageThatDpkgRefusesChangesNothing(t *testing.T) {
 }
 
 func TestUpgradeAsksIfItCannotRollBack(t *testing.T) {
-	r, hosts := upgrading(t)
+	r, hosts := newUpgradeRig(t)
 	delete(hosts[2].Files, onhost.KeptAt("1.2.0"))
 	hosts[1].Files[onhost.KeptAt("1.2.0")] = onhosttest.Deb("1.1.0") // another one than its name says
 	clitest.Fails(t, r.upgrade(t.Context(), hosts), "on pve2 and pve3, the installed package is not in /var/cache/homelab", "--no-way-back")
 	wantChanges(t, hosts, "", "", "")
 	r.wantNoPause()
 
-	r.ailing(hosts[2])
+	r.makeUnhealthyAfterUpgrade(hosts[2])
 	got := r.upgrade(t.Context(), hosts, "--no-way-back")
 	clitest.Fails(t, got, "the host has no old package to roll back to")
 	wantChanges(t, hosts, "", installNew, installNew)
 }
 
-func TestNoHostIsUpgradedDuringARun(t *testing.T) {
-	r, hosts := upgrading(t)
+func TestUpgradeChangesNoHostDuringARun(t *testing.T) {
+	r, hosts := newUpgradeRig(t)
 	r.Fleet.Run = 7
 	clitest.Fails(t, r.upgrade(t.Context(), hosts), "nothing was done: run 7 is still running; to wait for it to finish: hlctl runs follow")
 
@@ -153,7 +153,7 @@ func TestNoHostIsUpgradedDuringARun(t *testing.T) {
 }
 
 func TestUpgradeKeepsTheUsersPause(t *testing.T) {
-	r, hosts := upgrading(t)
+	r, hosts := newUpgradeRig(t)
 	r.Paused = "moving house (by admin@laptop since 2026-03-01 14:00)"
 	clitest.Succeeds(t, r.upgrade(t.Context(), hosts[:1], "pve1"))
 	if !strings.HasPrefix(r.Paused, "moving house") {
@@ -165,8 +165,8 @@ func TestUpgradeKeepsTheUsersPause(t *testing.T) {
 	wantChanges(t, hosts[1:2], "")
 }
 
-func TestTheUpgradeStopsWhenSomebodyEndsItsPause(t *testing.T) {
-	r, hosts := upgrading(t)
+func TestUpgradeStopsWhenSomebodyEndsItsPause(t *testing.T) {
+	r, hosts := newUpgradeRig(t)
 	hosts[1].Before = func(argv []string) {
 		if slices.Contains(argv, "--install") {
 			_, _ = r.Resume(t.Context(), &controllerv1.ResumeRequest{})
@@ -178,7 +178,7 @@ func TestTheUpgradeStopsWhenSomebodyEndsItsPause(t *testing.T) {
 }
 
 func TestCtrlCEndsAnUpgradeAfterTheHostThatItIsAt(t *testing.T) {
-	r, hosts := upgrading(t)
+	r, hosts := newUpgradeRig(t)
 	ctx, stop := context.WithCancel(t.Context())
 	hosts[1].Before = func(argv []string) {
 		if slices.Contains(argv, "--install") {
@@ -194,7 +194,7 @@ func TestCtrlCEndsAnUpgradeAfterTheHostThatItIsAt(t *testing.T) {
 }
 
 func TestUpgradeReconnectsDuringDpkg(t *testing.T) {
-	r, hosts := upgrading(t)
+	r, hosts := newUpgradeRig(t)
 	cut := false
 	hosts[1].Before = func(argv []string) {
 		if slices.Contains(argv, "--install") && !cut {
@@ -205,8 +205,8 @@ func TestUpgradeReconnectsDuringDpkg(t *testing.T) {
 	clitest.Succeeds(t, r.upgrade(t.Context(), hosts[1:2], "pve2"), "connecting again")
 }
 
-func TestAHostThatDoesNotAnswerIsSkipped(t *testing.T) {
-	r, hosts := upgrading(t)
+func TestUpgradeSkipsAnUnreachableHost(t *testing.T) {
+	r, hosts := newUpgradeRig(t)
 	hosts[1].Stop()
 	got := r.upgrade(t.Context(), hosts)
 	clitest.Wants(t, got, 3)
@@ -215,8 +215,8 @@ func TestAHostThatDoesNotAnswerIsSkipped(t *testing.T) {
 	wantChanges(t, hosts, installNew, "", installNew)
 }
 
-func TestAHostOfAnotherArchitectureIsSkippedUntouched(t *testing.T) {
-	r, hosts := upgrading(t)
+func TestHostOfAnotherArchitectureIsSkippedUntouched(t *testing.T) {
+	r, hosts := newUpgradeRig(t)
 	hosts[1].Arch = "arm64"
 	got := r.upgrade(t.Context(), hosts)
 	clitest.Wants(t, got, 3)
@@ -224,8 +224,8 @@ func TestAHostOfAnotherArchitectureIsSkippedUntouched(t *testing.T) {
 	wantChanges(t, hosts[1:2], "")
 }
 
-func TestAnEarlierPackageIsInstalledOnRequestOnly(t *testing.T) {
-	r, hosts := upgrading(t)
+func TestEarlierPackageIsInstalledOnRequestOnly(t *testing.T) {
+	r, hosts := newUpgradeRig(t)
 	hosts[2].Have("1.4.0")
 	got := r.upgrade(t.Context(), hosts)
 	clitest.Fails(t, got, "host pve3: the installed package 1.4.0 is newer than package 1.3.0")
@@ -236,7 +236,7 @@ func TestAnEarlierPackageIsInstalledOnRequestOnly(t *testing.T) {
 }
 
 func TestPauseReportsAFailedResume(t *testing.T) {
-	r, _ := upgrading(t)
+	r, _ := newUpgradeRig(t)
 	r.Stuck = true
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
@@ -257,7 +257,7 @@ func TestPauseReportsAFailedResume(t *testing.T) {
 }
 
 func TestAnotherHostIsNotUpgradedInItsPlace(t *testing.T) {
-	r, hosts := upgrading(t)
+	r, hosts := newUpgradeRig(t)
 	clitest.Fails(t, r.upgrade(t.Context(), nil, "pve2", "--ssh", hosts[2].Target()), "is not pve2: its /etc/homelab/agent.yaml has the name pve3")
 	if did := clitest.ChangedOn(hosts); strings.Join(did, "") != "" {
 		t.Errorf("done: %v", did)

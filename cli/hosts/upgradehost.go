@@ -18,12 +18,12 @@ import (
 
 // upgradeHost installs the new package on one host, and rolls back if it does not work. It is not interrupted, but
 // each of its parts has a timeout. After an error, no further host is touched.
-func (u *upgrade) upgradeHost(ctx context.Context, h *upgraded) error {
-	if err := u.pause.check(ctx); err != nil {
+func (u *upgrade) upgradeHost(ctx context.Context, h *hostUpgrade) error {
+	if err := u.pause.checkStillPaused(ctx); err != nil {
 		return err
 	}
 
-	u.say("%s: %s -> %s", h.name, h.on.Installed, u.pkg.Version)
+	u.printLine("%s: %s -> %s", h.name, h.on.Installed, u.pkg.Version)
 	if err := h.on.PutPackage(ctx, u.pkg); err != nil {
 		h.result = resultFailed
 		h.reason = err.Error()
@@ -31,7 +31,7 @@ func (u *upgrade) upgradeHost(ctx context.Context, h *upgraded) error {
 	}
 
 	began := u.env.Now()
-	if err := u.install(ctx, h, onhost.KeptAt(u.pkg.Version)); err != nil {
+	if err := u.installPackage(ctx, h, onhost.KeptAt(u.pkg.Version)); err != nil {
 		now, broken, lookErr := h.on.Root.Package(ctx)
 		intact := lookErr == nil && !broken
 		if intact && now == h.on.Installed && now != u.pkg.Version {
@@ -46,21 +46,21 @@ func (u *upgrade) upgradeHost(ctx context.Context, h *upgraded) error {
 	}
 
 	h.result = resultUpgraded
-	u.say("  online with the new version after %s", terminal.Short(u.env.Now().Sub(began)))
+	u.printLine("  online with the new version after %s", terminal.Short(u.env.Now().Sub(began)))
 	if err := h.on.DropPackages(ctx, u.pkg.Version, h.on.Installed); err != nil {
-		u.say("  old packages could not be removed from %s: %v", onhost.PackageFolder, err)
+		u.printLine("  old packages could not be removed from %s: %v", onhost.PackageFolder, err)
 	}
 	return nil
 }
 
-// install has dpkg install a package that is on the host. If the connection is lost, dpkg continues, so install
+// installPackage has dpkg install a package that is on the host. If the connection is lost, dpkg continues, so install
 // connects again.
-func (u *upgrade) install(ctx context.Context, h *upgraded, file string) error {
+func (u *upgrade) installPackage(ctx context.Context, h *hostUpgrade, file string) error {
 	_, err := h.on.Dpkg(ctx, "--install", file)
 	if !onhost.IsConnectionError(err) {
 		return err
 	}
-	u.say("  %v; connecting again", err)
+	u.printLine("  %v; connecting again", err)
 	if again := h.on.Reconnect(ctx); again != nil {
 		return fmt.Errorf("%w; second attempt: %w", err, again)
 	}
@@ -70,7 +70,7 @@ func (u *upgrade) install(ctx context.Context, h *upgraded, file string) error {
 
 // awaitReady waits until a host is online with the installed version for several checks in a row. It returns why
 // the host is not, or "".
-func (u *upgrade) awaitReady(ctx context.Context, h *upgraded) string {
+func (u *upgrade) awaitReady(ctx context.Context, h *hostUpgrade) string {
 	program, err := h.on.InstalledVersion(ctx)
 	if err != nil {
 		return err.Error()
@@ -81,7 +81,7 @@ func (u *upgrade) awaitReady(ctx context.Context, h *upgraded) string {
 
 	var why string
 	well := 0
-	ready := wait.Until(ctx, u.wait.poll, u.wait.limit, func() bool {
+	ready := wait.Until(ctx, u.wait.poll, u.wait.timeout, func() bool {
 		// Each check has its own timeout, because a check that is cut off reports only that.
 		look, cancel := context.WithTimeout(ctx, onhost.QueryTimeout)
 		why = u.whyNotReady(look, h, program)
@@ -91,17 +91,17 @@ func (u *upgrade) awaitReady(ctx context.Context, h *upgraded) string {
 		if why != "" {
 			well = 0
 		}
-		return well == u.wait.looks
+		return well == u.wait.probes
 	})
 
 	if ready {
 		return ""
 	}
-	return fmt.Sprintf("the host was not ready within %.0f s: %s", u.wait.limit.Seconds(), cmp.Or(why, "it came online too late to be verified"))
+	return fmt.Sprintf("the host was not ready within %.0f s: %s", u.wait.timeout.Seconds(), cmp.Or(why, "it came online too late to be verified"))
 }
 
 // whyNotReady returns why a host is not online with a version, as the controllers see it now, or "".
-func (u *upgrade) whyNotReady(ctx context.Context, h *upgraded, program string) string {
+func (u *upgrade) whyNotReady(ctx context.Context, h *hostUpgrade, program string) string {
 	if why := u.whyControllerNotReady(ctx, h, program); why != "" {
 		return why
 	}
@@ -132,7 +132,7 @@ func whyAgentNotReady(was, now *homelabv1.HostStatus, program string) string {
 
 // whyControllerNotReady is whyAgentNotReady for the controller on a host. If hlctl's configuration lacks that controller,
 // it can only ask systemd.
-func (u *upgrade) whyControllerNotReady(ctx context.Context, h *upgraded, program string) string {
+func (u *upgrade) whyControllerNotReady(ctx context.Context, h *hostUpgrade, program string) string {
 	switch {
 	case h.on.Controller == "":
 		return ""
@@ -156,7 +156,7 @@ func (u *upgrade) whyControllerNotReady(ctx context.Context, h *upgraded, progra
 
 // rollBack installs the old package again if there is one. It returns the error that describes the failure and the
 // rollback.
-func (u *upgrade) rollBack(ctx context.Context, h *upgraded, why string) error {
+func (u *upgrade) rollBack(ctx context.Context, h *hostUpgrade, why string) error {
 	// Read the journal now, before the old version writes to it.
 	journal := h.on.Journal(ctx, onhost.AgentService)
 	if h.on.Controller != "" {
@@ -169,8 +169,8 @@ func (u *upgrade) rollBack(ctx context.Context, h *upgraded, why string) error {
 	if h.old == "" {
 		text += "  the host has no old package to roll back to"
 	} else {
-		u.say("  the upgrade failed; rolling back to %s", h.on.Installed)
-		text += "  " + u.installOld(ctx, h)
+		u.printLine("  the upgrade failed; rolling back to %s", h.on.Installed)
+		text += "  " + u.installOldPackage(ctx, h)
 	}
 	if journal != "" {
 		text += "\n  last log lines of version " + u.pkg.Version + ":" + journal
@@ -178,9 +178,9 @@ func (u *upgrade) rollBack(ctx context.Context, h *upgraded, why string) error {
 	return errors.New(text)
 }
 
-// installOld installs the old package, and describes the result.
-func (u *upgrade) installOld(ctx context.Context, h *upgraded) string {
-	if err := u.install(ctx, h, h.old); err != nil {
+// installOldPackage installs the old package, and describes the result.
+func (u *upgrade) installOldPackage(ctx context.Context, h *hostUpgrade) string {
+	if err := u.installPackage(ctx, h, h.old); err != nil {
 		return fmt.Sprintf("the rollback to %s FAILED: %v\n  on the host: dpkg -i %s", h.on.Installed, err, h.old)
 	}
 	if why := u.awaitReady(ctx, h); why != "" {

@@ -12,12 +12,12 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// check validates the new entries with the Spec's own parser. It removes from a guest's entry each optional setting
+// validateEntries validates the new entries with the Spec's own parser. It removes from a guest's entry each optional setting
 // that the parser refuses, and adds a note.
-func (im *Import) check() {
+func (im *Import) validateEntries() {
 	for changed := true; changed; {
 		changed = false
-		text, err := yaml.Marshal(merged(im.file.root, im.adds))
+		text, err := yaml.Marshal(mergeMappings(im.file.root, im.adds))
 		if err != nil {
 			return // cannot happen: all parts are valid YAML nodes
 		}
@@ -26,7 +26,7 @@ func (im *Import) check() {
 		for _, f := range faults {
 			for _, g := range im.Guests {
 				if rest, ok := strings.CutPrefix(f.Path, "guests."+g.Name); ok && (rest == "" || rest[0] == '.') {
-					changed = g.refuse(strings.TrimPrefix(rest, "."), f.Message) || changed
+					changed = g.dropRefusedSetting(strings.TrimPrefix(rest, "."), f.Message) || changed
 				}
 			}
 		}
@@ -46,8 +46,8 @@ var optional = regexp.MustCompile(`^(firmware|machine|pci|usb|hookscript|startup
 // otherLine matches a reference to a line of the trial Spec, which the user never sees.
 var otherLine = regexp.MustCompile(strings.Replace(regexp.QuoteMeta(spec.LineReference), "%d", `\d+`, 1))
 
-// refuse removes a refused setting if it is optional, and reports whether it did. It adds a note in both cases.
-func (g *Guest) refuse(path, why string) bool {
+// dropRefusedSetting removes a refused setting if it is optional, and reports whether it did. It adds a note in both cases.
+func (g *Guest) dropRefusedSetting(path, why string) bool {
 	why = otherLine.ReplaceAllString(why, "")
 	if path == "" {
 		g.note("to do: %s", why)
@@ -58,7 +58,7 @@ func (g *Guest) refuse(path, why string) bool {
 		return false
 	}
 
-	value := remove(g.entry, strings.FieldsFunc(path, func(r rune) bool { return strings.ContainsRune(".[]", r) }))
+	value := removePath(g.entry, strings.FieldsFunc(path, func(r rune) bool { return strings.ContainsRune(".[]", r) }))
 	if value == "" {
 		return false
 	}
@@ -66,12 +66,12 @@ func (g *Guest) refuse(path, why string) bool {
 	return true
 }
 
-// remove deletes the value at a path, and the mappings that become empty. It returns the value as one line. An
+// removePath deletes the value at a path, and the mappings that become empty. It returns the value as one line. An
 // address gives way to dhcp.
-func remove(n *yaml.Node, path []string) string {
+func removePath(n *yaml.Node, path []string) string {
 	if n.Kind == yaml.SequenceNode {
 		if i, err := strconv.Atoi(path[0]); err == nil && i < len(n.Content) && len(path) > 1 {
-			return remove(n.Content[i], path[1:])
+			return removePath(n.Content[i], path[1:])
 		}
 		return ""
 	}
@@ -83,7 +83,7 @@ func remove(n *yaml.Node, path []string) string {
 
 	value := n.Content[i+1]
 	if len(path) > 1 && value.Kind != yaml.ScalarNode {
-		gone := remove(value, path[1:])
+		gone := removePath(value, path[1:])
 		if len(value.Content) == 0 {
 			n.Content = slices.Delete(n.Content, i, i+2)
 		}
@@ -91,7 +91,7 @@ func remove(n *yaml.Node, path []string) string {
 	}
 
 	if path[0] == "ip" && value.Value != dhcp {
-		n.Content[i+1] = text(dhcp)
+		n.Content[i+1] = stringNode(dhcp)
 	} else {
 		n.Content = slices.Delete(n.Content, i, i+2)
 	}
@@ -110,7 +110,7 @@ func (g *Guest) matchVM(sp *spec.Spec) bool {
 		want, have []string
 	}{{"machine", []string{want.Machine}, []string{hw.GetMachine()}}, {"pci", want.PCI, hw.GetPci()}, {"usb", want.USB, hw.GetUsb()}} {
 		if want.Own[one.key] && !slices.Equal(one.want, one.have) {
-			changed = g.refuse(one.key, "apply would rewrite this value in a different format") || changed
+			changed = g.dropRefusedSetting(one.key, "apply would rewrite this value in a different format") || changed
 		}
 	}
 
@@ -132,7 +132,7 @@ func (g *Guest) matchVM(sp *spec.Spec) bool {
 // adopted guest that its entry has.
 func (g *Guest) blockDefaults(defaults *spec.Guest) {
 	inherited := map[string][]string{"options": slices.Sorted(maps.Keys(defaults.Options))}
-	if get(g.entry, "pool") != nil {
+	if valueOfKey(g.entry, "pool") != nil {
 		inherited["options"] = slices.DeleteFunc(inherited["options"], func(name string) bool { return name == spec.PoolOption })
 	}
 	for part := range strings.SplitSeq(defaults.Startup.String(), ",") {
@@ -143,27 +143,27 @@ func (g *Guest) blockDefaults(defaults *spec.Guest) {
 
 	for key, names := range inherited {
 		for _, name := range names {
-			if own := get(g.entry, key); own != nil && get(own, name) == nil {
-				put(own, name, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null", Value: "null"})
+			if own := valueOfKey(g.entry, key); own != nil && valueOfKey(own, name) == nil {
+				setKey(own, name, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null", Value: "null"})
 			}
 		}
 	}
 
-	if !defaults.Backup && get(g.entry, "backup") == nil {
-		g.put("backup", text(string(spec.BackupInclude)))
+	if !defaults.Backup && valueOfKey(g.entry, "backup") == nil {
+		g.put("backup", stringNode(string(spec.BackupInclude)))
 	}
-	if defaults.State == spec.StateStopped && get(g.entry, "state") == nil {
-		g.put("state", text(string(spec.StateRunning)))
+	if defaults.State == spec.StateStopped && valueOfKey(g.entry, "state") == nil {
+		g.put("state", stringNode(string(spec.StateRunning)))
 	}
 	if len(defaults.Verify) > 0 {
-		g.put("verify", flow(list()))
+		g.put("verify", withFlowStyle(sequenceNode()))
 	}
 
-	disk := get(g.entry, "disk")
+	disk := valueOfKey(g.entry, "disk")
 	inheritsOptions := len(defaults.DiskOptions) > 0 || defaults.DiskBackup != ""
 	if inheritsOptions && disk != nil && disk.Kind == yaml.ScalarNode {
-		alone := flow(block()) // a disk that is written as a mapping inherits no options
-		put(alone, "size", disk)
+		alone := withFlowStyle(mappingNode()) // a disk that is written as a mapping inherits no options
+		setKey(alone, "size", disk)
 		g.put("disk", alone)
 	}
 }

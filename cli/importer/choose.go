@@ -64,7 +64,7 @@ func Choose(resp Inventory, sp *spec.Spec, vmid int32, host string) (vms []VM, l
 			case why != "" && !ours:
 				left = append(left, fmt.Sprintf("VM %d on %s: it %s", vm.GetVmid(), h.GetName(), why))
 			case why == "":
-				vms = append(vms, withRole(vm, h, resp.partOf(sp)))
+				vms = append(vms, withRole(vm, h, resp.statusOfSpec(sp)))
 			}
 		}
 	}
@@ -89,14 +89,14 @@ func Choose(resp Inventory, sp *spec.Spec, vmid int32, host string) (vms []VM, l
 	return vms, left, nil
 }
 
-// parts returns the status of each Spec.
-func (inv Inventory) parts() []*controllerv1.StatusResponse {
+// specStatuses returns the status of each Spec.
+func (inv Inventory) specStatuses() []*controllerv1.StatusResponse {
 	return append([]*controllerv1.StatusResponse{inv.StatusResponse}, inv.GetOtherSpecs()...)
 }
 
-// partOf returns the status of the stored Spec that sp continues, or nil. Without a file, that is the default Spec.
-func (inv Inventory) partOf(sp *spec.Spec) *controllerv1.StatusResponse {
-	for _, part := range inv.parts() {
+// statusOfSpec returns the status of the stored Spec that sp continues, or nil. Without a file, that is the default Spec.
+func (inv Inventory) statusOfSpec(sp *spec.Spec) *controllerv1.StatusResponse {
+	for _, part := range inv.specStatuses() {
 		if name := part.GetSpec(); sp == nil || name == "" || name == sp.Name || name == sp.Was {
 			return part
 		}
@@ -107,8 +107,8 @@ func (inv Inventory) partOf(sp *spec.Spec) *controllerv1.StatusResponse {
 // otherSpecOf returns the name of the Spec other than sp that has the VM as a guest, or "".
 func (inv Inventory) otherSpecOf(vm *homelabv1.VirtualMachine, sp *spec.Spec) string {
 	isVM := func(g *controllerv1.GuestStatus) bool { return vm.GetMark() != "" && g.GetUuid() == vm.GetUuid() }
-	for _, part := range inv.parts() {
-		if part != inv.partOf(sp) && slices.ContainsFunc(part.GetGuests(), isVM) {
+	for _, part := range inv.specStatuses() {
+		if part != inv.statusOfSpec(sp) && slices.ContainsFunc(part.GetGuests(), isVM) {
 			return part.GetSpec()
 		}
 	}

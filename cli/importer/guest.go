@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/redact"
 )
 
-func (g *Guest) put(key string, value *yaml.Node) { put(g.entry, key, value) }
+func (g *Guest) put(key string, value *yaml.Node) { setKey(g.entry, key, value) }
 
 func (g *Guest) note(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); !slices.Contains(g.Notes, text) {
@@ -28,27 +28,27 @@ func (g *Guest) note(format string, args ...any) {
 // loginKeys are the keys of the Spec that replace Proxmox's cloud-init settings for the login.
 var loginKeys = map[string]string{"ciuser": "user", "sshkeys": "sshKeys"}
 
-// write puts each setting of the VM under its key.
-func (g *Guest) write(n *names) {
+// putSettings puts each setting of the VM under its key.
+func (g *Guest) putSettings(n *names) {
 	hw := g.VM.GetHardware()
 	if name := g.VM.GetName(); name != g.Name {
 		g.note("the VM's name in Proxmox is %q", name)
 	}
 
-	g.put("host", text(g.VM.Host.GetName()))
-	g.put("vmid", bare(g.VM.GetVmid()))
-	g.put("cpus", bare(hw.GetCpus()))
-	g.put("memory", text(spec.FormatSize(hw.GetMemoryBytes())))
-	g.disks(n)
-	g.nics(n)
+	g.put("host", stringNode(g.VM.Host.GetName()))
+	g.put("vmid", scalarNode(g.VM.GetVmid()))
+	g.put("cpus", scalarNode(hw.GetCpus()))
+	g.put("memory", stringNode(spec.FormatSize(hw.GetMemoryBytes())))
+	g.putDisks(n)
+	g.putNICs(n)
 	g.writeSystem()
 
 	if hw.GetFirmware() == homelabv1.Firmware_FIRMWARE_OVMF {
-		g.put("firmware", text(string(spec.FirmwareOVMF)))
+		g.put("firmware", stringNode(string(spec.FirmwareOVMF)))
 	}
 	for _, one := range []struct{ key, value string }{{"machine", hw.GetMachine()}, {"hookscript", hw.GetHookscript()}} {
 		if one.value != "" {
-			g.put(one.key, text(one.value))
+			g.put(one.key, stringNode(one.value))
 		}
 	}
 	for _, one := range []struct {
@@ -56,14 +56,14 @@ func (g *Guest) write(n *names) {
 		values []string
 	}{{"pci", hw.GetPci()}, {"usb", hw.GetUsb()}, {"tags", hw.GetTags()}} {
 		if len(one.values) > 0 {
-			g.put(one.key, texts(one.values))
+			g.put(one.key, stringListNode(one.values))
 		}
 	}
-	g.startup(hw.GetStartup())
+	g.putStartup(hw.GetStartup())
 
 	others := maps.Clone(hw.GetOptions())
 	if pool := others[spec.PoolOption]; pool != "" {
-		g.put("pool", text(pool))
+		g.put("pool", stringNode(pool))
 		delete(others, spec.PoolOption)
 	}
 	for _, name := range slices.Sorted(maps.Keys(others)) {
@@ -72,30 +72,30 @@ func (g *Guest) write(n *names) {
 			delete(others, name)
 		}
 	}
-	if o := options(others); o != nil {
+	if o := optionsNode(others); o != nil {
 		g.put("options", o)
 	}
 
-	g.put("onboot", bare(hw.GetOnboot()))
+	g.put("onboot", scalarNode(hw.GetOnboot()))
 	if hw.GetExcludeFromBackup() {
-		g.put("backup", text("exclude"))
+		g.put("backup", stringNode("exclude"))
 	}
 	for _, line := range g.VM.GetOtherSettings() {
 		setting, _, _ := strings.Cut(line, ":")
-		if get(g.entry, loginKeys[setting]) == nil {
+		if valueOfKey(g.entry, loginKeys[setting]) == nil {
 			g.note("not managed, and lost if the VM is recreated: %s", line)
 		}
 	}
-	g.lifecycle()
+	g.putLifecycle()
 }
 
-// lifecycle writes the state, the policy and the role in the cluster, so that apply leaves the VM as it is.
-func (g *Guest) lifecycle() {
+// putLifecycle writes the state, the policy and the role in the cluster, so that apply leaves the VM as it is.
+func (g *Guest) putLifecycle() {
 	if g.VM.GetPower() == homelabv1.Power_POWER_STOPPED {
-		g.put("state", text(string(spec.StateStopped)))
+		g.put("state", stringNode(string(spec.StateStopped)))
 	}
 	if g.VM.Role == homelabv1.Role_ROLE_UNSPECIFIED {
-		g.put("onUnhealthy", text(string(spec.PolicyReport)))
+		g.put("onUnhealthy", stringNode(string(spec.PolicyReport)))
 		if g.VM.Node != "" && g.installation() == nil {
 			g.note("node %s has this VM's address; if they are the same machine, add k3s: {role: server} or {role: agent}", g.VM.Node)
 		}
@@ -105,47 +105,47 @@ func (g *Guest) lifecycle() {
 }
 
 func (g *Guest) putRole(role homelabv1.Role, node string) {
-	member := flow(block())
-	put(member, "role", text(human.Word(role, "ROLE_")))
+	member := withFlowStyle(mappingNode())
+	setKey(member, "role", stringNode(human.Word(role, "ROLE_")))
 	if node != "" && node != g.Name {
-		put(member, "name", text(node))
+		setKey(member, "name", stringNode(node))
 	}
 	g.put("k3s", member)
 }
 
-// disks writes the system disk and the data disks. A Spec allows only SCSI slots.
-func (g *Guest) disks(n *names) {
+// putDisks writes the system disk and the data disks. A Spec allows only SCSI slots.
+func (g *Guest) putDisks(n *names) {
 	hw := g.VM.GetHardware()
 	system := diskslot.SystemDiskOf(hw)
 	if system == nil {
 		g.note("fill in disk: the VM's system disk is unknown")
 		return
 	}
-	g.systemDisk(system)
+	g.putSystemDisk(system)
 	if usual := n.diskStorage(g.VM.Host); usual != "" && usual != system.GetStorage() {
 		g.note("the system disk is on %s; if the guest is recreated, the new disk will be on %s", system.GetStorage(), usual)
 	}
 
 	data := slices.DeleteFunc(slices.Clone(hw.GetDataDisks()), func(d *homelabv1.Disk) bool { return d == system })
-	all := list()
+	all := sequenceNode()
 	for _, d := range data {
 		if !diskslot.IsData(d.GetSlot()) || d.GetStorage() == "" || d.GetSizeBytes() == 0 {
-			g.note("the disk at %s (%s) is not managed, because the Spec supports data disks only at scsi1 to scsi30", d.GetSlot(), describe(d))
+			g.note("the disk at %s (%s) is not managed, because the Spec supports data disks only at scsi1 to scsi30", d.GetSlot(), describeDisk(d))
 			continue
 		}
 
-		disk := flow(block())
-		put(disk, "slot", text(d.GetSlot()))
-		put(disk, "storage", text(n.storage(g.VM.Host, d.GetStorage())))
-		put(disk, "size", text(spec.FormatSize(specSize(d.GetSizeBytes()))))
-		if o := options(d.GetOptions()); o != nil {
-			put(disk, "options", o)
+		disk := withFlowStyle(mappingNode())
+		setKey(disk, "slot", stringNode(d.GetSlot()))
+		setKey(disk, "storage", stringNode(n.storageName(g.VM.Host, d.GetStorage())))
+		setKey(disk, "size", stringNode(spec.FormatSize(specSize(d.GetSizeBytes()))))
+		if o := optionsNode(d.GetOptions()); o != nil {
+			setKey(disk, "options", o)
 		}
 		switch excluded := hw.GetExcludeFromBackup(); {
 		case d.GetBackup() == homelabv1.Backup_BACKUP_EXCLUDE && !excluded:
-			put(disk, "backup", text(string(spec.BackupExclude)))
+			setKey(disk, "backup", stringNode(string(spec.BackupExclude)))
 		case d.GetBackup() == homelabv1.Backup_BACKUP_INCLUDE && excluded:
-			put(disk, "backup", text(string(spec.BackupInclude)))
+			setKey(disk, "backup", stringNode(string(spec.BackupInclude)))
 		}
 		g.writeMount(disk, d.GetSlot())
 		all.Content = append(all.Content, disk)
@@ -156,18 +156,18 @@ func (g *Guest) disks(n *names) {
 	}
 }
 
-func (g *Guest) systemDisk(d *homelabv1.Disk) {
-	size := text(spec.FormatSize(max(spec.MinDisk, specSize(d.GetSizeBytes()))))
-	disk := flow(block())
-	put(disk, "size", size)
-	if o := options(d.GetOptions()); o != nil {
-		put(disk, "options", o)
+func (g *Guest) putSystemDisk(d *homelabv1.Disk) {
+	size := stringNode(spec.FormatSize(max(spec.MinDisk, specSize(d.GetSizeBytes()))))
+	disk := withFlowStyle(mappingNode())
+	setKey(disk, "size", size)
+	if o := optionsNode(d.GetOptions()); o != nil {
+		setKey(disk, "options", o)
 	}
 
 	if d.GetSlot() != diskslot.System {
 		g.note("the system disk stays at %s; if the guest is recreated, the new disk will be at %s", d.GetSlot(), diskslot.System)
 		if d.GetBackup() == homelabv1.Backup_BACKUP_EXCLUDE { // at scsi0, the guest's key backup says so
-			put(disk, "backup", text(string(spec.BackupExclude)))
+			setKey(disk, "backup", stringNode(string(spec.BackupExclude)))
 		}
 	}
 	if len(disk.Content) == 2 {
@@ -176,7 +176,7 @@ func (g *Guest) systemDisk(d *homelabv1.Disk) {
 	g.put("disk", disk)
 }
 
-func describe(d *homelabv1.Disk) string {
+func describeDisk(d *homelabv1.Disk) string {
 	text := human.Size(d.GetSizeBytes())
 	if d.GetStorage() != "" {
 		text += " on " + d.GetStorage()
@@ -199,8 +199,8 @@ func specSize(bytes int64) int64 {
 // network's range, also of one that is filled in later.
 const dhcp = "dhcp"
 
-func (g *Guest) nics(n *names) {
-	all := list()
+func (g *Guest) putNICs(n *names) {
+	all := sequenceNode()
 	for i, nic := range g.VM.GetHardware().GetNics() {
 		if nic.GetBridge() == "" {
 			g.note("net%d has no bridge, so it and the interfaces after it are not managed", i)
@@ -210,17 +210,17 @@ func (g *Guest) nics(n *names) {
 			g.note("net%d keeps mtu=1, the MTU of its bridge", i)
 		}
 
-		one := flow(block())
-		network := n.network(g.VM, nic)
+		one := withFlowStyle(mappingNode())
+		network := n.networkName(g.VM, nic)
 		g.network = cmp.Or(g.network, network)
-		put(one, "network", text(network))
-		put(one, "ip", text(cmp.Or(nic.GetAddress(), dhcp)))
+		setKey(one, "network", stringNode(network))
+		setKey(one, "ip", stringNode(cmp.Or(nic.GetAddress(), dhcp)))
 		if nic.GetAddress6() != "" {
 			g.note("net%d also has %s, but the Spec allows one address for each interface", i, nic.GetAddress6())
 		}
-		put(one, "mac", text(nic.GetMac()))
-		if o := options(nic.GetOptions()); o != nil {
-			put(one, "options", o)
+		setKey(one, "mac", stringNode(nic.GetMac()))
+		if o := optionsNode(nic.GetOptions()); o != nil {
+			setKey(one, "options", o)
 		}
 		all.Content = append(all.Content, one)
 	}
@@ -232,26 +232,26 @@ func (g *Guest) nics(n *names) {
 	g.put("networks", all)
 }
 
-func (g *Guest) startup(s *homelabv1.Startup) {
-	place := flow(block())
+func (g *Guest) putStartup(s *homelabv1.Startup) {
+	place := withFlowStyle(mappingNode())
 	if s.GetOrdered() || s.GetOrder() != 0 {
-		put(place, "order", bare(s.GetOrder()))
+		setKey(place, "order", scalarNode(s.GetOrder()))
 	}
 	if s.GetUpSeconds() != 0 {
-		put(place, "up", bare(s.GetUpSeconds()))
+		setKey(place, "up", scalarNode(s.GetUpSeconds()))
 	}
 	if s.GetDownSeconds() != 0 {
-		put(place, "down", bare(s.GetDownSeconds()))
+		setKey(place, "down", scalarNode(s.GetDownSeconds()))
 	}
 	if len(place.Content) > 0 {
 		g.put("startup", place)
 	}
 }
 
-func texts(values []string) *yaml.Node {
-	all := flow(list())
+func stringListNode(values []string) *yaml.Node {
+	all := withFlowStyle(sequenceNode())
 	for _, v := range values {
-		all.Content = append(all.Content, text(v))
+		all.Content = append(all.Content, stringNode(v))
 	}
 	return all
 }
@@ -259,18 +259,18 @@ func texts(values []string) *yaml.Node {
 // tpm matches the volume with a TPM's state. That volume belongs to one VM, so a recreated guest gets a new one.
 var tpm = regexp.MustCompile(`^([^:,]+):[^,]+(?:,size=[^,]+)?`)
 
-// options returns qm settings as a mapping, or nil if there are none.
-func options(all map[string]string) *yaml.Node {
+// optionsNode returns qm settings as a mapping, or nil if there are none.
+func optionsNode(all map[string]string) *yaml.Node {
 	if len(all) == 0 {
 		return nil
 	}
-	node := flow(block())
+	node := withFlowStyle(mappingNode())
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		value := all[name]
 		if name == "tpmstate0" {
 			value = tpm.ReplaceAllString(value, "$1:1")
 		}
-		put(node, name, bare(cmp.Or(value, "1")))
+		setKey(node, name, scalarNode(cmp.Or(value, "1")))
 	}
 	return node
 }

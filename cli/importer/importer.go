@@ -75,7 +75,7 @@ func Make(file File, from Inventory, vms []VM) (*Import, error) {
 	}
 	var all []*Guest
 	for _, vm := range vms {
-		g := &Guest{Name: file.GuestOf(vm), VM: vm, entry: block()}
+		g := &Guest{Name: file.GuestOf(vm), VM: vm, entry: mappingNode()}
 		file.cutEntry(g)
 		all = append(all, g)
 	}
@@ -83,12 +83,12 @@ func Make(file File, from Inventory, vms []VM) (*Import, error) {
 		return nil, err
 	}
 
-	im := &Import{Guests: all, file: file, adds: block()}
+	im := &Import{Guests: all, file: file, adds: mappingNode()}
 	if len(file.root.Content) == 0 {
-		im.begin(cmp.Or(from.GetFleet(), "homelab"))
+		im.addNewSpecSections(cmp.Or(from.GetFleet(), "homelab"))
 	}
-	names := newNames(file.Spec, submap(im.adds, "networks"), submap(im.adds, "hosts"), vms)
-	guests := submap(im.adds, "guests")
+	names := newNames(file.Spec, ensureMapping(im.adds, "networks"), ensureMapping(im.adds, "hosts"), vms)
+	guests := ensureMapping(im.adds, "guests")
 
 	taken := map[string]bool{}
 	if file.Spec != nil {
@@ -101,42 +101,42 @@ func Make(file File, from Inventory, vms []VM) (*Import, error) {
 	}
 
 	for _, g := range im.Guests {
-		g.Name = cmp.Or(g.Name, nameOf(g.VM, taken))
+		g.Name = cmp.Or(g.Name, reserveGuestName(g.VM, taken))
 		if m, err := mark.Parse(g.VM.GetMark()); err == nil && m.Fleet != from.GetFleet() {
 			g.note("the VM has the ownership marker of fleet %s", m.Fleet)
 		}
-		g.write(names)
+		g.putSettings(names)
 		if file.Spec != nil {
 			g.blockDefaults(file.Spec.Defaults)
 		}
-		g.completeEarlier()
-		put(guests, g.Name, g.entry)
+		g.completeEarlierEntry()
+		setKey(guests, g.Name, g.entry)
 	}
 	im.writeDNS(names)
 
 	members := slices.ContainsFunc(vms, func(vm VM) bool { return vm.Role != homelabv1.Role_ROLE_UNSPECIFIED })
 	if version := from.GetCluster().GetVersion(); members && version != "" && names.spec.K3s == nil {
-		put(submap(im.adds, "k3s"), "version", text(version))
+		setKey(ensureMapping(im.adds, "k3s"), "version", stringNode(version))
 	}
-	im.describeCluster(from.partOf(file.Spec).GetCluster())
-	im.lacksSubnet = names.complete(from.GetHosts())
-	prune(im.adds)
-	im.check()
+	im.describeCluster(from.statusOfSpec(file.Spec).GetCluster())
+	im.lacksSubnet = names.annotateUnknownSubnets(from.GetHosts())
+	pruneEmptyMappings(im.adds)
+	im.validateEntries()
 	return im, nil
 }
 
-// begin adds the sections of a new Spec other than hosts and guests. The image only matters when a guest is created
+// addNewSpecSections adds the sections of a new Spec other than hosts and guests. The image only matters when a guest is created
 // or recreated.
-func (im *Import) begin(fleet string) {
-	put(im.adds, "apiVersion", text(spec.APIVersion))
-	put(im.adds, "name", text(fleet))
-	submap(im.adds, "networks") // fixes the order of the sections
-	submap(im.adds, "hosts")
-	put(submap(im.adds, "defaults"), "image", text(spec.DefaultImage))
+func (im *Import) addNewSpecSections(fleet string) {
+	setKey(im.adds, "apiVersion", stringNode(spec.APIVersion))
+	setKey(im.adds, "name", stringNode(fleet))
+	ensureMapping(im.adds, "networks") // fixes the order of the sections
+	ensureMapping(im.adds, "hosts")
+	setKey(ensureMapping(im.adds, "defaults"), "image", stringNode(spec.DefaultImage))
 }
 
 func (f *File) parse() error {
-	f.root = block()
+	f.root = mappingNode()
 	if len(f.Text) == 0 {
 		return nil
 	}

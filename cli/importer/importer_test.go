@@ -48,8 +48,8 @@ var yes = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}
 
 const gib = 1 << 30
 
-// media has a setting for each key of the Spec.
-func media() *homelabv1.VirtualMachine {
+// mediaVM has a setting for each key of the Spec.
+func mediaVM() *homelabv1.VirtualMachine {
 	return &homelabv1.VirtualMachine{
 		Vmid: 117, Name: "media", Uuid: "u-117", Readable: yes, Power: homelabv1.Power_POWER_RUNNING, Hardware: &homelabv1.Hardware{
 			Name: "media", Cpus: 6, MemoryBytes: 6 * gib, Firmware: homelabv1.Firmware_FIRMWARE_OVMF, Machine: "pc-q35-9.2+pve1",
@@ -66,8 +66,8 @@ func media() *homelabv1.VirtualMachine {
 	}
 }
 
-// box is a VM with much that the Spec has no key for.
-func box() *homelabv1.VirtualMachine {
+// boxVM is a VM with much that the Spec has no key for.
+func boxVM() *homelabv1.VirtualMachine {
 	return &homelabv1.VirtualMachine{
 		Vmid: 118, Name: "Old.Box", Uuid: "u-118", Readable: yes, Power: homelabv1.Power_POWER_STOPPED, OtherSettings: []string{"sata0: /dev/sdb"}, Hardware: &homelabv1.Hardware{
 			Name: "Old.Box", Cpus: 1, MemoryBytes: 1000 << 20, Firmware: homelabv1.Firmware_FIRMWARE_SEABIOS,
@@ -93,8 +93,8 @@ func status(vms ...*homelabv1.VirtualMachine) *controllerv1.StatusResponse {
 	}}}
 }
 
-// imported imports VMs, and returns the Spec with them, as the file's text and as it is read.
-func imported(t *testing.T, text string, vms ...*homelabv1.VirtualMachine) (*Import, string, *spec.Spec) {
+// importVMs imports VMs, and returns the Spec with them, as the file's text and as it is read.
+func importVMs(t *testing.T, text string, vms ...*homelabv1.VirtualMachine) (*Import, string, *spec.Spec) {
 	t.Helper()
 	file := File{Name: "homelab.yaml", Text: []byte(text)}
 	if text != "" {
@@ -134,13 +134,13 @@ func imported(t *testing.T, text string, vms ...*homelabv1.VirtualMachine) (*Imp
 
 // The Spec that is printed of a VM asks for nothing that the VM does not have, whatever defaults
 // say, and for all that it has.
-func TestTheSpecOfAVMChangesNothingOfIt(t *testing.T) {
+func TestImportedSpecDoesNotChangeTheVM(t *testing.T) {
 	withDefaults := strings.Replace(home, "  tags: [k8s]\n", "  options: {vga: std, numa: 0}\n  startup: {order: 3, up: 9}\n", 1)
 	withDefaults = strings.Replace(withDefaults, "vmid: 201,", "vmid: 201, options: {vga: },", 1)
 	closed, _, _ := strings.Cut(home, "\n# The cluster.")
 	noBackups := strings.Replace(home, "  tags: [k8s]\n", "  backup: exclude\n  state: stopped\n  verify: [test -e /dev/dri]\n", 1)
 
-	odd := media()
+	odd := mediaVM()
 	odd.Hardware.ExcludeFromBackup = false
 	odd.Hardware.DataDisks[0].Backup = homelabv1.Backup_BACKUP_EXCLUDE
 	odd.Hardware.Startup = &homelabv1.Startup{DownSeconds: 5}
@@ -148,8 +148,8 @@ func TestTheSpecOfAVMChangesNothingOfIt(t *testing.T) {
 	odd.Hardware.Nics[0].Mtu = 1
 
 	for name, file := range map[string]string{"into a Spec": home, "a new Spec": "", "with defaults": withDefaults, "no backups": noBackups, "closed": "---\n" + closed + "---\n"} {
-		for _, vm := range []*homelabv1.VirtualMachine{media(), box(), odd} {
-			im, text, sp := imported(t, file, vm)
+		for _, vm := range []*homelabv1.VirtualMachine{mediaVM(), boxVM(), odd} {
+			im, text, sp := importVMs(t, file, vm)
 			if im.Open() {
 				t.Errorf("%s: a valid Spec is said to have faults", name)
 			}
@@ -182,8 +182,8 @@ func TestTheSpecOfAVMChangesNothingOfIt(t *testing.T) {
 	}
 }
 
-func TestAnImportedVMHasEverySettingUnderItsKey(t *testing.T) {
-	im, all, _ := imported(t, home, media())
+func TestImportedVMHasEverySettingUnderItsKey(t *testing.T) {
+	im, all, _ := importVMs(t, home, mediaVM())
 	text, err := im.Text()
 	const want = `  media:
     host: pve1
@@ -220,7 +220,7 @@ func TestAnImportedVMHasEverySettingUnderItsKey(t *testing.T) {
 }
 
 func TestImportExplainsUnsupportedSettingsInComments(t *testing.T) {
-	im, text, _ := imported(t, "", box())
+	im, text, _ := importVMs(t, "", boxVM())
 	for _, part := range []string{
 		`# the VM's name in Proxmox is "Old.Box"`,
 		"# the system disk stays at virtio0",
@@ -246,7 +246,7 @@ func TestImportExplainsUnsupportedSettingsInComments(t *testing.T) {
 func TestImportNamesTheKeysThatTheSpecLacks(t *testing.T) {
 	file := File{Name: "homelab.yaml", Text: []byte(home)}
 	file.Spec, _ = spec.Parse(file.Name, file.Text)
-	vm := media()
+	vm := mediaVM()
 	vm.Hardware.Nics[1].Vlan = 40
 	vm.Hardware.Nics[1].Address = ""
 
@@ -281,13 +281,13 @@ func TestImportNamesTheKeysThatTheSpecLacks(t *testing.T) {
 	}
 }
 
-func TestWhichVMsAreImported(t *testing.T) {
+func TestImportSelectsVMs(t *testing.T) {
 	sp, _ := spec.Parse("homelab.yaml", []byte(home))
-	old := media()
+	old := mediaVM()
 	old.Vmid = 119
 	old.Hardware = nil
 	base := &homelabv1.VirtualMachine{Vmid: 9000, Template: true, Readable: yes}
-	resp := status(media(), old, base, &homelabv1.VirtualMachine{Vmid: 201, Readable: yes})
+	resp := status(mediaVM(), old, base, &homelabv1.VirtualMachine{Vmid: 201, Readable: yes})
 	other := proto.CloneOf(resp.GetHosts()[0])
 	other.Name = "pve2"
 	resp.Hosts = append(resp.Hosts, other, &homelabv1.HostStatus{Name: "pve3", State: homelabv1.HostState_HOST_STATE_SILENT})
@@ -323,7 +323,7 @@ func TestWhichVMsAreImported(t *testing.T) {
 
 func TestVMsOfHostsWithoutAgentsAreImportedAsFarAsTheyAreKnown(t *testing.T) {
 	unknown := &homelabv1.VirtualMachine{Vmid: 118, Readable: fact.Unknown("Proxmox does not say whether it runs")}
-	host := &discover.Host{Name: "pve1", ClusterAddress: netip.MustParseAddr("192.0.2.11"), Observation: status(media(), unknown).GetHosts()[0].GetObservation()}
+	host := &discover.Host{Name: "pve1", ClusterAddress: netip.MustParseAddr("192.0.2.11"), Observation: status(mediaVM(), unknown).GetHosts()[0].GetObservation()}
 	cluster := &discover.Cluster{Hosts: []*discover.Host{host}, Skipped: []discover.Skipped{{Node: "pve2"}}}
 
 	vms, left, err := Choose(OfCluster(cluster), nil, 0, "")
@@ -360,13 +360,13 @@ func TestVMsOfHostsWithoutAgentsAreImportedAsFarAsTheyAreKnown(t *testing.T) {
 }
 
 // A short Spec keeps all its hosts, and an imported VM gets no address from its range.
-func TestAVMIsImportedIntoAShortSpec(t *testing.T) {
+func TestVMIsImportedIntoAShortSpec(t *testing.T) {
 	const head, guests = "apiVersion: homelab/v1\nname: home\n", "guests:\n  media: {count: 2}\n"
-	vm := media()
+	vm := mediaVM()
 	vm.Hardware.Nics = []*homelabv1.Nic{{Bridge: "vmbr0", Mac: "BC:24:11:00:00:01"}, {Bridge: "vmbr0", Mac: "BC:24:11:00:00:02", Address: "192.0.2.17/25", Gateway: "192.0.2.1"}}
 
 	for _, networks := range []string{"networks:\n  lan: {range: 192.0.2.20-192.0.2.49}\n", "networks:\n  lan:\n", ""} {
-		im, text, sp := imported(t, head+networks+guests, vm)
+		im, text, sp := importVMs(t, head+networks+guests, vm)
 		g := sp.Guests["vm-117"]
 		if g == nil {
 			t.Fatalf("want the guest vm-117 in:\n%s", text)
@@ -397,9 +397,9 @@ func TestAVMIsImportedIntoAShortSpec(t *testing.T) {
 	}
 }
 
-func TestAHostsSectionForABridgeNamesAllHosts(t *testing.T) {
+func TestHostsSectionForABridgeNamesAllHosts(t *testing.T) {
 	const short = "apiVersion: homelab/v1\nname: home\n"
-	vm := box()
+	vm := boxVM()
 	vm.Hardware.Nics[0].Bridge = "vmbr9"
 	fleet := OfFleet(status(vm))
 	fleet.Hosts = append(fleet.Hosts, &homelabv1.HostStatus{Name: "pve2"})
@@ -427,10 +427,10 @@ func TestAHostsSectionForABridgeNamesAllHosts(t *testing.T) {
 	}
 }
 
-func TestAHiddenSecretIsNotImportedAsItsValue(t *testing.T) {
-	vm := box()
+func TestHiddenSecretIsNotImportedAsItsValue(t *testing.T) {
+	vm := boxVM()
 	vm.Hardware.Options["args"] = "-spice port=5900,password=***"
-	_, text, _ := imported(t, "", vm)
+	_, text, _ := importVMs(t, "", vm)
 	if strings.Contains(text, "***") {
 		t.Errorf("want no redacted value in:\n%s", text)
 	}

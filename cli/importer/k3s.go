@@ -27,7 +27,7 @@ func ReadK3s(vms []VM, file *File, from Inventory, inspect Inspect) {
 		if m, err := mark.Parse(vm.GetMark()); err == nil && m.Generation > 0 {
 			continue
 		}
-		vms[i].K3s = inspect.one(vm.Host.GetName(), vm.GetVmid())
+		vms[i].K3s = inspect.inspectVM(vm.Host.GetName(), vm.GetVmid())
 		anyK3s = anyK3s || vms[i].K3s.GetInstallation() != nil
 	}
 	if !anyK3s || file.Spec == nil {
@@ -35,7 +35,7 @@ func ReadK3s(vms []VM, file *File, from Inventory, inspect Inspect) {
 	}
 
 	known := map[string]*controllerv1.GuestStatus{}
-	for _, g := range from.partOf(file.Spec).GetGuests() {
+	for _, g := range from.statusOfSpec(file.Spec).GetGuests() {
 		known[g.GetName()] = g
 	}
 
@@ -43,12 +43,12 @@ func ReadK3s(vms []VM, file *File, from Inventory, inspect Inspect) {
 		host := cmp.Or(known[name].GetHost(), g.Host)
 		vmid := cmp.Or(known[name].GetVmid(), int32(g.VMID))
 		if g.IsServer() && host != "" && vmid != 0 {
-			file.clusters = append(file.clusters, inspect.one(host, vmid).GetInstallation().GetCaHash())
+			file.clusters = append(file.clusters, inspect.inspectVM(host, vmid).GetInstallation().GetCaHash())
 		}
 	}
 }
 
-func (inspect Inspect) one(host string, vmid int32) *homelabv1.K3SLook {
+func (inspect Inspect) inspectVM(host string, vmid int32) *homelabv1.K3SLook {
 	found, err := inspect(host, []int32{vmid})
 	if err != nil {
 		why := human.FirstLine(err.Error())
@@ -140,23 +140,23 @@ func (im *Import) writeNodes(nodes []*Guest, listed []*homelabv1.Node) {
 		shared = im.file.Spec.K3s
 	} else {
 		shared.Endpoint = im.describeKubeVIPs(nodes, k3s.SettingValues(shared.Config["tls-san"]))
-		writeShared(submap(im.adds, "k3s"), shared)
+		writeShared(ensureMapping(im.adds, "k3s"), shared)
 	}
 	for _, g := range nodes {
 		name := g.installation().GetNodeName()
 		g.writeNode(shared, byName[name])
 		g.noteLimits(shared)
 		if version := g.version(byName); shared.Version != "" && version != shared.Version {
-			im.report(g, "runs k3s "+version+", but k3s.version is "+shared.Version)
+			im.reportOnGuest(g, "runs k3s "+version+", but k3s.version is "+shared.Version)
 		}
 		if ignored := g.installation().GetIgnored(); len(ignored) > 0 {
-			im.report(g, "has settings that k3s ignores, and that a takeover drops: "+strings.Join(ignored, ", "))
+			im.reportOnGuest(g, "has settings that k3s ignores, and that a takeover drops: "+strings.Join(ignored, ", "))
 		}
 		delete(byName, name)
 	}
 
 	im.Findings = append(im.Findings, "Found k3s on "+strings.Join(describeNodes(nodes), ", ")+".")
-	if get(im.file.root, "k3s") != nil && !im.file.hasCluster() {
+	if valueOfKey(im.file.root, "k3s") != nil && !im.file.hasCluster() {
 		im.Findings = append(im.Findings, im.file.Name+" already has a k3s section, so the cluster's version and settings are only in a comment. "+
 			"Move them into that section before you adopt a node.")
 	}
@@ -166,8 +166,8 @@ func (im *Import) writeNodes(nodes []*Guest, listed []*homelabv1.Node) {
 	}
 }
 
-// report says something about a guest both in the file and on the screen.
-func (im *Import) report(g *Guest, predicate string) {
+// reportOnGuest says something about a guest both in the file and on the screen.
+func (im *Import) reportOnGuest(g *Guest, predicate string) {
 	g.note("the node %s", predicate)
 	im.Findings = append(im.Findings, g.Name+" "+predicate+".")
 }

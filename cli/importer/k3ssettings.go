@@ -87,20 +87,20 @@ func commonConfig(nodes []*Guest, role k3s.Role) (common map[string]any) {
 // writeShared fills the section k3s.
 func writeShared(section *yaml.Node, k *spec.K3s) {
 	if k.Version != "" {
-		put(section, "version", text(k.Version))
+		setKey(section, "version", stringNode(k.Version))
 	}
 	if k.Endpoint != "" {
-		put(section, "endpoint", text(k.Endpoint))
+		setKey(section, "endpoint", stringNode(k.Endpoint))
 	}
 	putMapping(section, "config", k.Config)
-	putMapping(submap(section, "servers"), "config", k.Servers.Config)
-	putMapping(submap(section, "agents"), "config", k.Agents.Config)
+	putMapping(ensureMapping(section, "servers"), "config", k.Servers.Config)
+	putMapping(ensureMapping(section, "agents"), "config", k.Agents.Config)
 	putMapping(section, "env", k.Env)
 
 	var registries map[string]any
 	_ = yaml.Unmarshal([]byte(k.Registries), &registries) // the agent has encoded it
 	putMapping(section, "registries", registries)
-	prune(section)
+	pruneEmptyMappings(section)
 }
 
 // putMapping adds a mapping, unless it is empty.
@@ -108,14 +108,14 @@ func putMapping[V any](into *yaml.Node, key string, values map[string]V) {
 	var n yaml.Node
 	if len(values) > 0 && n.Encode(values) == nil {
 		into.Style = 0
-		put(into, key, &n)
+		setKey(into, key, &n)
 	}
 }
 
 // writeNode writes the guest's role, and the settings that the section k3s does not give it. node may be nil.
 func (g *Guest) writeNode(shared *spec.K3s, node *homelabv1.Node) {
 	g.putRole(g.installation().GetRole(), g.installation().GetNodeName())
-	member := get(g.entry, "k3s")
+	member := valueOfKey(g.entry, "k3s")
 
 	ofRole := shared.Servers
 	if g.role() == k3s.Agent {
@@ -135,7 +135,7 @@ func (g *Guest) writeNode(shared *spec.K3s, node *homelabv1.Node) {
 	labels, taints := g.settings().OnNode(node)
 	putMapping(member, "labels", k3s.LabelMap(labels))
 	if len(taints) > 0 {
-		put(member, "taints", texts(taints))
+		setKey(member, "taints", stringListNode(taints))
 	}
 	putMapping(member, "config", own)
 }

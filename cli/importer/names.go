@@ -44,14 +44,14 @@ func newNames(sp *spec.Spec, networks, hosts *yaml.Node, vms []VM) *names {
 		with := *sp
 		with.Networks = map[string]*spec.Network{spec.DefaultNetwork: {Name: spec.DefaultNetwork}}
 		n.spec = &with
-		flow(submap(networks, spec.DefaultNetwork))
+		withFlowStyle(ensureMapping(networks, spec.DefaultNetwork))
 	}
 	return n
 }
 
-// network returns the name of an interface's network. Among several networks on one bridge, it prefers the one in
+// networkName returns the name of an interface's network. Among several networks on one bridge, it prefers the one in
 // which the VM has an address.
-func (n *names) network(vm VM, nic *homelabv1.Nic) string {
+func (n *names) networkName(vm VM, nic *homelabv1.Nic) string {
 	l := link{nic.GetBridge(), int(nic.GetVlan()), int(nic.GetMtu())}
 	exact := l
 	if l.mtu == spec.BridgeMTU {
@@ -123,61 +123,61 @@ func networksAt(host *homelabv1.HostStatus, nic *homelabv1.Nic) (all []*homelabv
 
 var notInName = regexp.MustCompile(`[^a-z0-9]+`)
 
-// asName returns a text with only the characters that a name in a Spec may have.
-func asName(text string) string {
+// sanitizeName returns a text with only the characters that a name in a Spec may have.
+func sanitizeName(text string) string {
 	return strings.Trim(notInName.ReplaceAllString(strings.ToLower(text), "-"), "-")
 }
 
 func (n *names) newNetwork(vm VM, nic *homelabv1.Nic, l link) string {
 	name := n.links[l]
 	if name == "" {
-		name = asName(l.bridge)
+		name = sanitizeName(l.bridge)
 		if len(n.spec.Networks)+len(n.links) == 0 {
 			name = "lan"
 		}
 		if l.vlan > 0 {
 			name += fmt.Sprintf("-%d", l.vlan)
 		}
-		for base, i := name, 2; n.spec.Networks[name] != nil || get(n.networks, name) != nil; i++ {
+		for base, i := name, 2; n.spec.Networks[name] != nil || valueOfKey(n.networks, name) != nil; i++ {
 			name = fmt.Sprintf("%s-%d", base, i)
 		}
 		n.links[l] = name
 	}
 
-	network := flow(submap(n.networks, name))
+	network := withFlowStyle(ensureMapping(n.networks, name))
 	own := networksAt(vm.Host, nic)
 	ofGuest := &homelabv1.HostNetwork{Address: nic.GetAddress(), Gateway: nic.GetGateway()}
 	for _, seen := range append([]*homelabv1.HostNetwork{ofGuest}, own...) {
-		if p, err := netip.ParsePrefix(seen.GetAddress()); err == nil && get(network, "subnet") == nil {
-			put(network, "subnet", text(p.Masked().String()))
+		if p, err := netip.ParsePrefix(seen.GetAddress()); err == nil && valueOfKey(network, "subnet") == nil {
+			setKey(network, "subnet", stringNode(p.Masked().String()))
 			if seen.GetGateway() != "" {
-				put(network, "gateway", text(seen.GetGateway()))
+				setKey(network, "gateway", stringNode(seen.GetGateway()))
 			}
 		}
 	}
 
 	if l.vlan > 0 {
-		put(network, "vlan", bare(l.vlan))
+		setKey(network, "vlan", scalarNode(l.vlan))
 	}
 	if l.mtu > 0 {
-		put(network, "mtu", bare(l.mtu))
+		setKey(network, "mtu", scalarNode(l.mtu))
 	}
 	if !n.open.AllHosts || len(own) == 0 {
-		put(flow(submap(n.host(vm.Host), "bridges")), name, text(l.bridge))
+		setKey(withFlowStyle(ensureMapping(n.hostAdditions(vm.Host), "bridges")), name, stringNode(l.bridge))
 	}
 	return name
 }
 
-// complete adds a comment to each network whose subnet is unknown, because neither a VM nor its host has an address in
+// annotateUnknownSubnets adds a comment to each network whose subnet is unknown, because neither a VM nor its host has an address in
 // it. A Spec that had all hosts keeps them, if it gets a hosts section.
-func (n *names) complete(hosts []*homelabv1.HostStatus) (lacksSubnet bool) {
+func (n *names) annotateUnknownSubnets(hosts []*homelabv1.HostStatus) (lacksSubnet bool) {
 	if n.open.AllHosts && len(n.hosts.Content) > 0 {
 		for _, h := range hosts {
-			submap(n.hosts, h.GetName())
+			ensureMapping(n.hosts, h.GetName())
 		}
 	}
 	for i := 0; i+1 < len(n.networks.Content); i += 2 {
-		if get(n.networks.Content[i+1], "subnet") == nil && n.spec.Networks[n.networks.Content[i].Value] == nil {
+		if valueOfKey(n.networks.Content[i+1], "subnet") == nil && n.spec.Networks[n.networks.Content[i].Value] == nil {
 			n.networks.Content[i].HeadComment = "to do: fill in the subnet, as subnet: 192.0.2.0/24"
 			lacksSubnet = true
 		}
@@ -185,9 +185,9 @@ func (n *names) complete(hosts []*homelabv1.HostStatus) (lacksSubnet bool) {
 	return lacksSubnet
 }
 
-// storage returns the name of a storage in the host's entry. If the plan chooses storages of the host anyway, the name
+// storageName returns the name of a storage in the host's entry. If the plan chooses storages of the host anyway, the name
 // in Proxmox needs no key there.
-func (n *names) storage(host *homelabv1.HostStatus, storage string) string {
+func (n *names) storageName(host *homelabv1.HostStatus, storage string) string {
 	var kinds map[string]string
 	planChooses := n.open.AllHosts
 	if h := n.spec.Hosts[host.GetName()]; h != nil {
@@ -212,7 +212,7 @@ func (n *names) storage(host *homelabv1.HostStatus, storage string) string {
 	} else if planChooses {
 		return storage
 	}
-	put(flow(submap(n.host(host), "storage")), kind, text(storage))
+	setKey(withFlowStyle(ensureMapping(n.hostAdditions(host), "storage")), kind, stringNode(storage))
 	return kind
 }
 
@@ -240,31 +240,31 @@ func (n *names) diskStorage(host *homelabv1.HostStatus) string {
 	return n.chooseStorages(host)["disks"]
 }
 
-// host returns the additions to a host's entry in the Spec. For a new host, that is the whole entry.
-func (n *names) host(host *homelabv1.HostStatus) *yaml.Node {
-	entry := submap(n.hosts, host.GetName())
+// hostAdditions returns the additions to a host's entry in the Spec. For a new host, that is the whole entry.
+func (n *names) hostAdditions(host *homelabv1.HostStatus) *yaml.Node {
+	entry := ensureMapping(n.hosts, host.GetName())
 	if n.spec.Hosts[host.GetName()] != nil || len(entry.Content) > 0 || n.open.AllHosts {
 		return entry
 	}
 	if address, _, err := net.SplitHostPort(host.GetAddress()); err == nil {
-		put(entry, "address", text(address))
+		setKey(entry, "address", stringNode(address))
 	}
-	kinds := flow(submap(entry, "storage"))
+	kinds := withFlowStyle(ensureMapping(entry, "storage"))
 	chosen := n.chooseStorages(host)
 	for _, kind := range slices.Sorted(maps.Keys(chosen)) {
-		put(kinds, kind, text(chosen[kind]))
+		setKey(kinds, kind, stringNode(chosen[kind]))
 	}
 	return entry
 }
 
-// nameOf returns a VM's name as a guest, and adds it to taken. It prefers the name in the VM's mark, then the VM's own.
-func nameOf(vm VM, taken map[string]bool) string {
+// reserveGuestName returns a VM's name as a guest, and adds it to taken. It prefers the name in the VM's mark, then the VM's own.
+func reserveGuestName(vm VM, taken map[string]bool) string {
 	name := vm.GetName()
 	if m, err := mark.Parse(vm.GetMark()); err == nil && !taken[m.Guest] {
 		name = m.Guest
 	}
 	if !spec.IsName(name) {
-		name = asName(name)
+		name = sanitizeName(name)
 	}
 	if !spec.IsName(name) || taken[name] {
 		name = fmt.Sprintf("vm-%d", vm.GetVmid())

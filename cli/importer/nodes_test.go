@@ -16,7 +16,7 @@ import (
 
 // vmWithK3s returns a VM, and what an agent finds in it.
 func vmWithK3s(vmid int32, role homelabv1.Role, ca, settings string) VM {
-	vm := box()
+	vm := boxVM()
 	vm.Vmid = vmid
 	vm.Name = fmt.Sprint("vm", vmid)
 	vm.Power = homelabv1.Power_POWER_RUNNING
@@ -83,7 +83,7 @@ func TestImportSaysWhenTheClusterSettingsAreOnlyAComment(t *testing.T) {
 }
 
 func TestImportSkipsTheGuestsOfOtherSpecs(t *testing.T) {
-	vm := media()
+	vm := mediaVM()
 	vm.Mark = "a mark"
 	fleet := status(vm)
 	fleet.OtherSpecs = []*controllerv1.StatusResponse{{Spec: "staging", Guests: []*controllerv1.GuestStatus{{Uuid: vm.GetUuid()}}}}

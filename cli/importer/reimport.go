@@ -55,8 +55,8 @@ func (f *File) cutEntry(g *Guest) {
 		return
 	}
 
-	guests := get(f.root, "guests")
-	g.earlier = get(guests, g.Name)
+	guests := valueOfKey(f.root, "guests")
+	g.earlier = valueOfKey(guests, g.Name)
 	for line := range strings.Lines(guests.Content[keyIndex(guests, g.Name)].HeadComment) {
 		if !strings.Contains(line, uncheckedNote) {
 			g.comments = append(g.comments, strings.TrimPrefix(strings.TrimSpace(line), "# "))
@@ -65,17 +65,17 @@ func (f *File) cutEntry(g *Guest) {
 	f.Text = slices.Concat(f.Text[:span[0]], f.Text[span[1]:])
 }
 
-// completeEarlier adds the missing keys to the guest's earlier entry. Its values stay, because the user may have edited them.
-func (g *Guest) completeEarlier() {
+// completeEarlierEntry adds the missing keys to the guest's earlier entry. Its values stay, because the user may have edited them.
+func (g *Guest) completeEarlierEntry() {
 	if g.earlier == nil {
 		return
 	}
 
-	remove(g.earlier, []string{"state"}) // the VM runs now
-	for _, disk := range cmp.Or(get(g.earlier, "dataDisks"), list()).Content {
-		if slot := get(disk, "slot"); slot != nil && get(disk, "mount") == nil {
+	removePath(g.earlier, []string{"state"}) // the VM runs now
+	for _, disk := range cmp.Or(valueOfKey(g.earlier, "dataDisks"), sequenceNode()).Content {
+		if slot := valueOfKey(disk, "slot"); slot != nil && valueOfKey(disk, "mount") == nil {
 			g.writeMount(disk, slot.Value)
 		}
 	}
-	g.entry = merged(g.earlier, merged(g.entry, g.earlier)) // in the earlier order, and with its comments
+	g.entry = mergeMappings(g.earlier, mergeMappings(g.entry, g.earlier)) // in the earlier order, and with its comments
 }

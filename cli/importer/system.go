@@ -16,7 +16,7 @@ import (
 func (g *Guest) writeSystem() {
 	system := g.VM.K3s.GetSystem()
 	if _, builtIn := catalogue.Find(system.GetOs()); builtIn {
-		g.put("image", text(system.GetOs()))
+		g.put("image", stringNode(system.GetOs()))
 	} else if system != nil {
 		g.note("the VM runs %s, which is not a built-in image; set image before you recreate the guest", system.GetOs())
 	}
@@ -26,16 +26,16 @@ func (g *Guest) writeSystem() {
 		user = cmp.Or(user, users[0])
 	}
 	if user != "" {
-		g.put("user", text(user))
+		g.put("user", stringNode(user))
 	}
 	if keys := strings.TrimSpace(system.GetSshKeys()[user]); keys != "" {
-		g.put("sshKeys", texts(slices.Compact(slices.Sorted(strings.SplitSeq(keys, "\n")))))
+		g.put("sshKeys", stringListNode(slices.Compact(slices.Sorted(strings.SplitSeq(keys, "\n")))))
 	} else if system != nil {
 		g.note("the SSH keys are not imported; set user and sshKeys before you recreate the guest")
 	}
 
 	if packages := system.GetPackages(); len(packages) > 0 {
-		put(submap(g.entry, "cloudInit"), "packages", texts(packages))
+		setKey(ensureMapping(g.entry, "cloudInit"), "packages", stringListNode(packages))
 	}
 }
 
@@ -45,7 +45,7 @@ func (g *Guest) writeMount(disk *yaml.Node, slot string) {
 		switch {
 		case m.GetSlot() != slot:
 		case m.GetSupported() && m.GetInFstab():
-			put(disk, "mount", text(m.GetPath()))
+			setKey(disk, "mount", stringNode(m.GetPath()))
 		default:
 			g.note("%s is mounted at %s, but not as a whole disk in /etc/fstab; add it to cloudInit.mounts before you recreate the guest", slot, m.GetPath())
 		}
@@ -64,7 +64,7 @@ func (im *Import) writeDNS(n *names) {
 		switch existing := n.spec.Networks[g.network]; {
 		case len(dns) == 0, g.network == "", existing != nil && fmt.Sprint(existing.DNS) == fmt.Sprint(dns):
 		case existing == nil && !slices.ContainsFunc(im.Guests, differs):
-			put(get(n.networks, g.network), "dns", texts(dns))
+			setKey(valueOfKey(n.networks, g.network), "dns", stringListNode(dns))
 		default:
 			g.note("the VM uses the DNS servers %s; a recreated VM gets those of network %s", strings.Join(dns, ", "), g.network)
 		}

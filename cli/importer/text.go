@@ -14,22 +14,22 @@ import (
 // Text returns the additions to the file: the guests, and what they need. It omits the key guests if the file has
 // it.
 func (im *Import) Text() (string, error) {
-	guests, rest, err := im.parts()
+	guests, rest, err := im.yamlAdditions()
 	return guests + rest, err
 }
 
-// parts returns the YAML to add to the Spec: entries for its existing "guests:" key, and new top-level sections.
-func (im *Import) parts() (guests, rest string, err error) {
-	existing := block()
+// yamlAdditions returns the YAML to add to the Spec: entries for its existing "guests:" key, and new top-level sections.
+func (im *Import) yamlAdditions() (guests, rest string, err error) {
+	existing := mappingNode()
 	for i := 0; i+1 < len(im.adds.Content); i += 2 {
 		key := im.adds.Content[i].Value
 		value := im.adds.Content[i+1]
-		if get(im.file.root, key) != nil {
-			put(existing, key, value)
+		if valueOfKey(im.file.root, key) != nil {
+			setKey(existing, key, value)
 			continue
 		}
 
-		section, err := im.section(key, 2)
+		section, err := im.sectionYAML(key, 2)
 		if err != nil {
 			return "", "", err
 		}
@@ -53,10 +53,10 @@ func (im *Import) entries(sections *yaml.Node) (string, error) {
 		var text string
 		var err error
 		if key := sections.Content[i].Value; key == "guests" {
-			text, err = im.section(key, im.indent())
+			text, err = im.sectionYAML(key, im.guestIndent())
 			_, guests, _ = strings.Cut(text, "\n")
 		} else {
-			text, err = im.section(key, 2)
+			text, err = im.sectionYAML(key, 2)
 			missing += text
 		}
 		if err != nil {
@@ -71,24 +71,24 @@ func (im *Import) entries(sections *yaml.Node) (string, error) {
 	return fmt.Sprintf("# These guests need keys that %s does not have yet. Add them there:\n#   %s\n%s", im.file.Name, missing, guests), nil
 }
 
-// section returns a top-level key of the additions as YAML. The notes of the guests become comments.
-func (im *Import) section(key string, indent int) (string, error) {
-	value := get(im.adds, key)
+// sectionYAML returns a top-level key of the additions as YAML. The notes of the guests become comments.
+func (im *Import) sectionYAML(key string, indent int) (string, error) {
+	value := valueOfKey(im.adds, key)
 	if key == "guests" {
 		for _, g := range im.Guests {
 			earlier := slices.DeleteFunc(slices.Clone(g.comments), func(line string) bool { return slices.Contains(g.Notes, line) })
 			value.Content[keyIndex(value, g.Name)].HeadComment = strings.Join(append(earlier, g.Notes...), "\n")
 		}
 	}
-	one := block()
-	put(one, key, value)
+	one := mappingNode()
+	setKey(one, key, value)
 	text, err := yamlnode.Encode(one, indent)
 	return string(text), err
 }
 
-// indent returns the indentation of the file's guests.
-func (im *Import) indent() int {
-	if guests := get(im.file.root, "guests"); guests != nil && len(guests.Content) > 0 && guests.Content[0].Column > 1 {
+// guestIndent returns the indentation of the file's guests.
+func (im *Import) guestIndent() int {
+	if guests := valueOfKey(im.file.root, "guests"); guests != nil && len(guests.Content) > 0 && guests.Content[0].Column > 1 {
 		return guests.Content[0].Column - 1
 	}
 	return 2
@@ -114,8 +114,8 @@ func (im *Import) Line() int {
 
 // Merged returns the file with the additions.
 func (im *Import) Merged() (string, error) {
-	guests, rest, err := im.parts()
-	v := get(im.file.root, "guests")
+	guests, rest, err := im.yamlAdditions()
+	v := valueOfKey(im.file.root, "guests")
 	if err == nil && v != nil && v.Style&yaml.FlowStyle != 0 {
 		return "", fmt.Errorf("%s:%d: guests are all on one line; write each guest on lines of its own", im.file.Name, v.Line)
 	}

@@ -52,10 +52,10 @@ For what homelab did with the guest: hlctl why GUEST`,
 		Example: `  hlctl guests logs k3s-1
   hlctl guests logs k3s-1 --since 2h --unit ssh
   hlctl guests logs k3s-1 --follow`,
-		RunE: func(cmd *cobra.Command, args []string) error { return q.show(cmd.Context(), args, false) },
+		RunE: func(cmd *cobra.Command, args []string) error { return q.showLogs(cmd.Context(), args, false) },
 	}
 
-	q.flags(cmd)
+	q.addFlags(cmd)
 	cmd.Flags().StringSliceVarP(&q.units, "unit", "u", nil, "only this systemd unit, such as ssh")
 	return cmd
 }
@@ -76,21 +76,21 @@ of a pod, use kubectl logs.`,
   hlctl k3s logs --follow`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
-				return q.show(cmd.Context(), args, false)
+				return q.showLogs(cmd.Context(), args, false)
 			}
-			members, err := q.members(cmd.Context())
+			members, err := q.clusterGuests(cmd.Context())
 			if err != nil {
 				return err
 			}
-			return q.show(cmd.Context(), members, true)
+			return q.showLogs(cmd.Context(), members, true)
 		},
 	}
 
-	q.flags(cmd)
+	q.addFlags(cmd)
 	return cmd
 }
 
-func (q *query) flags(cmd *cobra.Command) {
+func (q *query) addFlags(cmd *cobra.Command) {
 	cmd.Flags().IntVarP(&q.lines, "lines", "n", 100, "number of recent lines to show per guest")
 	cmd.Flags().StringVar(&q.since, "since", "", "show all lines since this time: 2h, 3d, 2026-11-25 or an RFC 3339 time")
 	cmd.Flags().BoolVarP(&q.follow, "follow", "f", false, "show new lines as they come, until Ctrl-C")
@@ -98,8 +98,8 @@ func (q *query) flags(cmd *cobra.Command) {
 	cmd.MarkFlagsMutuallyExclusive("lines", "since")
 }
 
-// members returns the guests of the cluster, except those that the Spec wants stopped.
-func (q *query) members(ctx context.Context) ([]string, error) {
+// clusterGuests returns the guests of the cluster, except those that the Spec wants stopped.
+func (q *query) clusterGuests(ctx context.Context) ([]string, error) {
 	resp, err := q.Status(ctx, true, true)
 	if err != nil {
 		return nil, err
@@ -116,8 +116,8 @@ func (q *query) members(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// selection returns the lines that the flags select.
-func (q *query) selection() (journal.Query, error) {
+// journalQuery returns the lines that the flags select.
+func (q *query) journalQuery() (journal.Query, error) {
 	s := journal.Query{Units: q.units, Lines: q.lines, Follow: q.follow}
 	var err error
 	switch {
@@ -129,9 +129,9 @@ func (q *query) selection() (journal.Query, error) {
 	return s, err
 }
 
-// unfollowable returns an error for each guest that only its guest agent can reach. A guest agent returns a
+// followErrors returns an error for each guest that only its guest agent can reach. A guest agent returns a
 // command's output only at its end, and --follow never ends.
-func (q *query) unfollowable(ctx context.Context) (map[string]error, error) {
+func (q *query) followErrors(ctx context.Context) (map[string]error, error) {
 	if !q.follow {
 		return nil, nil
 	}
@@ -148,13 +148,13 @@ func (q *query) unfollowable(ctx context.Context) (map[string]error, error) {
 	return without, nil
 }
 
-// show prints the lines of guests: merged by time, or with --follow as they arrive.
-func (q *query) show(ctx context.Context, guests []string, named bool) error {
-	lines, err := q.selection()
+// showLogs prints the lines of guests: merged by time, or with --follow as they arrive.
+func (q *query) showLogs(ctx context.Context, guests []string, named bool) error {
+	lines, err := q.journalQuery()
 	if err != nil {
 		return err
 	}
-	without, err := q.unfollowable(ctx)
+	without, err := q.followErrors(ctx)
 	if err != nil {
 		return err
 	}
@@ -186,7 +186,7 @@ func (q *query) show(ctx context.Context, guests []string, named bool) error {
 		case !q.follow:
 			all = append(all, l)
 		case q.Format == "table":
-			q.print(l, width)
+			q.printLine(l, width)
 		default:
 			js.Line(docOf(l))
 		}
@@ -243,12 +243,12 @@ func (q *query) printAll(all []journal.Line, width int) error {
 	}
 	return q.Print(docs, func() {
 		for _, l := range all {
-			q.print(l, width)
+			q.printLine(l, width)
 		}
 	})
 }
 
-func (q *query) print(l journal.Line, width int) {
+func (q *query) printLine(l journal.Line, width int) {
 	at := strings.Repeat(" ", len(time.Stamp))
 	if !l.At.IsZero() {
 		at = l.At.Local().Format(time.Stamp)

@@ -49,7 +49,7 @@ func newRig(t *testing.T) *clitest.Rig {
 	return r
 }
 
-func TestTheLogsOfAllMembersAreInTheOrderOfTime(t *testing.T) {
+func TestLogsOfAllNodesAreSortedByTime(t *testing.T) {
 	r := newRig(t)
 	got := r.Run("k3s", "logs")
 	clitest.Wants(t, got, 0)
@@ -83,7 +83,7 @@ func TestJournalctlArguments(t *testing.T) {
 	clitest.Fails(t, r.Run("guests", "logs", "k3s-1", "-n", "5", "--since", "2h"), "lines since")
 }
 
-func TestAGuestThatCannotBeReadHidesNoOther(t *testing.T) {
+func TestUnreadableGuestHidesNoOther(t *testing.T) {
 	r := newRig(t)
 	delete(r.Journals, "k3s-20")
 	clitest.Wants(t, r.Run("k3s", "logs"), 3, "k3s[7]: first", "error: the Spec has no guest k3s-20")

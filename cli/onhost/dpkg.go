@@ -18,13 +18,13 @@ import (
 const (
 	// PackageFolder holds the packages on a host, so that an upgrade can roll back.
 	PackageFolder = "/var/cache/homelab"
-	// dpkgLimit bounds dpkg with its scripts. A service that stops waits for a running qm.
-	dpkgLimit = 6 * time.Minute
-	// putLimit bounds the upload of a package.
-	putLimit = 10 * time.Minute
-	// lockLimit is how long Dpkg waits for the lock of another dpkg, and lockPoll is the retry interval.
-	lockLimit = 2 * time.Minute
-	lockPoll  = 3 * time.Second
+	// dpkgTimeout bounds dpkg with its scripts. A service that stops waits for a running qm.
+	dpkgTimeout = 6 * time.Minute
+	// putTimeout bounds the upload of a package.
+	putTimeout = 10 * time.Minute
+	// lockTimeout is how long Dpkg waits for the lock of another dpkg, and lockPoll is the retry interval.
+	lockTimeout = 2 * time.Minute
+	lockPoll    = 3 * time.Second
 )
 
 // KeptAt returns the path of a version's package on a host.
@@ -37,7 +37,7 @@ func (r Root) PutPackage(ctx context.Context, p Package) error {
 	if _, err := r.Query(ctx, "mkdir", "-p", "-m", "755", PackageFolder); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, putLimit)
+	ctx, cancel := context.WithTimeout(ctx, putTimeout)
 	defer cancel()
 	return r.Put(ctx, KeptAt(p.Version), 0o644, bytes.NewReader(p.Data), int64(len(p.Data)))
 }
@@ -87,13 +87,13 @@ func DpkgArgv(args ...string) []string {
 // Dpkg runs dpkg, and returns its output without control characters. It waits for another running dpkg, such as
 // that of unattended upgrades.
 func (r Root) Dpkg(ctx context.Context, args ...string) (out string, err error) {
-	wait.Until(ctx, cmp.Or(r.poll, lockPoll), lockLimit, func() bool {
-		out, err = r.Do(ctx, dpkgLimit, nil, DpkgArgv(args...)...)
+	wait.Until(ctx, cmp.Or(r.poll, lockPoll), lockTimeout, func() bool {
+		out, err = r.Do(ctx, dpkgTimeout, nil, DpkgArgv(args...)...)
 		if exit, ok := errors.AsType[*remote.ExitError](err); ok {
 			exit.Program = "dpkg " + args[0]
 		}
 		locked := Failed(err) && strings.Contains(err.Error(), "lock") && strings.Contains(err.Error(), "another process")
 		return !locked
 	})
-	return clean(out), err
+	return replaceControlChars(out), err
 }

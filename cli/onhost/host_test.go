@@ -13,8 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// open opens the shell of a host.
-func open(t *testing.T, h *onhosttest.Host) *onhost.Host {
+// openHost opens the shell of a host.
+func openHost(t *testing.T, h *onhosttest.Host) *onhost.Host {
 	t.Helper()
 	home := t.TempDir()
 	t.Setenv("HOME", home)
@@ -33,11 +33,11 @@ func open(t *testing.T, h *onhosttest.Host) *onhost.Host {
 	return on
 }
 
-// member returns a host with our package of version 1.2.0 at work.
-func member(t *testing.T) (*onhosttest.Host, *onhost.Host) {
+// installedHost returns a host with our package of version 1.2.0 at work.
+func installedHost(t *testing.T) (*onhosttest.Host, *onhost.Host) {
 	h := onhosttest.Start(t, "pve1")
 	h.Have("1.2.0")
-	return h, open(t, h)
+	return h, openHost(t, h)
 }
 
 func TestInspectReadsAHostAndChangesNothing(t *testing.T) {
@@ -46,7 +46,7 @@ func TestInspectReadsAHostAndChangesNothing(t *testing.T) {
 	h.HaveController("c1")
 	h.Units[onhost.AgentService].Enabled = false // it runs all the same
 
-	on := open(t, h)
+	on := openHost(t, h)
 	if diff := cmp.Diff([]string{"1.2.0", "v1.2.0", "c1"}, []string{on.Installed, on.Program, on.Controller}); diff != "" {
 		t.Errorf("package, program and controller (-want +got):\n%s", diff)
 	}
@@ -94,7 +94,7 @@ func TestInspectReadsAHostAndChangesNothing(t *testing.T) {
 }
 
 func TestDpkgRetriesWhileLocked(t *testing.T) {
-	h, on := member(t)
+	h, on := installedHost(t)
 	h.Files[onhost.KeptAt("1.3.0")] = onhosttest.Deb("1.3.0")
 	const install = "dpkg --install"
 	h.Fails[install] = "dpkg: error: dpkg frontend lock was locked by another process with pid 71"
@@ -131,7 +131,7 @@ func TestDpkgRetriesWhileLocked(t *testing.T) {
 }
 
 func TestPackagesAreKeptForRollback(t *testing.T) {
-	h, on := member(t)
+	h, on := installedHost(t)
 	ctx := t.Context()
 	for _, version := range []string{"1.0.0", "1.3.0"} {
 		if err := on.PutPackage(ctx, onhost.Package{Version: version, Data: []byte(onhosttest.Deb(version))}); err != nil {
@@ -179,7 +179,7 @@ func TestPackagesAreKeptForRollback(t *testing.T) {
 }
 
 func TestStartServicesRestartsAFailedService(t *testing.T) {
-	h, on := member(t)
+	h, on := installedHost(t)
 	ctx := t.Context()
 	h.Sick["1.3.0"] = true
 	for _, version := range []string{"1.3.0", "1.2.0"} {
@@ -227,7 +227,7 @@ func TestStartServicesRestartsAFailedService(t *testing.T) {
 }
 
 func TestQueryTellsConnectionErrorsFromFailures(t *testing.T) {
-	h, on := member(t)
+	h, on := installedHost(t)
 	h.CutAt = "hostname"
 	if _, err := on.Query(t.Context(), "hostname"); !onhost.IsConnectionError(err) {
 		t.Errorf("Query = %v, want a connection error", err)

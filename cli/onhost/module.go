@@ -25,8 +25,8 @@ import (
 const (
 	// packager is the program that makes the package, in the Makefile's version.
 	packager = "github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.2"
-	// buildLimit bounds the downloads and the compilation together, on a slow line and a slow machine.
-	buildLimit = time.Hour
+	// buildTimeout bounds the downloads and the compilation together, on a slow line and a slow machine.
+	buildTimeout = time.Hour
 	// goErrorLines is how many lines of a failed go command are shown.
 	goErrorLines = 3
 	// useARelease is the fix for a machine that cannot build.
@@ -99,7 +99,7 @@ func (s source) build(ctx context.Context, announce func(string)) ([]byte, error
 	}
 
 	announce("Building agent and controller " + s.version + " with Go.\nThis takes a few minutes, once for each version.")
-	ctx, cancel := context.WithTimeout(ctx, buildLimit)
+	ctx, cancel := context.WithTimeout(ctx, buildTimeout)
 	defer cancel()
 
 	stage, err := os.MkdirTemp("", "hlctl-package")
@@ -141,7 +141,7 @@ func (s source) download(ctx context.Context, work string) (string, error) {
 	var got struct{ Dir, Error string }
 	unreadable := json.Unmarshal(out, &got)
 	if got.Error != "" {
-		return "", goFailed("download hlctl's source", got.Error)
+		return "", goCommandError("download hlctl's source", got.Error)
 	}
 	if err := cmp.Or(err, unreadable); err != nil {
 		return "", err
@@ -189,15 +189,15 @@ func runGo(ctx context.Context, purpose, dir string, env []string, args ...strin
 	case ctx.Err() != nil:
 		return nil, fmt.Errorf("%s: %w", purpose, ctx.Err())
 	case err != nil:
-		return out, goFailed(purpose, cmp.Or(stderr.String(), err.Error()))
+		return out, goCommandError(purpose, cmp.Or(stderr.String(), err.Error()))
 	}
 	return out, nil
 }
 
-// goFailed returns the error of a go command, with the end of its output.
-func goFailed(purpose, output string) error {
+// goCommandError returns the error of a go command, with the end of its output.
+func goCommandError(purpose, output string) error {
 	var lines []string
-	for line := range strings.Lines(clean(strings.ReplaceAll(output, "\t", "  "))) {
+	for line := range strings.Lines(replaceControlChars(strings.ReplaceAll(output, "\t", "  "))) {
 		if !strings.HasPrefix(line, "go: downloading ") {
 			lines = append(lines, "\n    "+strings.TrimRight(line, "\n"))
 		}

@@ -56,7 +56,7 @@ func (m *installed) install(version string) {
 
 // read returns the package as a new hlctl command gets it, and the calls of go for that.
 func (m *installed) read() (data, calls string, err error) {
-	w, err := wantedOf(nil, m.from, "", "")
+	w, err := wantedPackage(nil, m.from, "", "")
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func TestGoInstallsPackageIsBuiltOnceForEachVersion(t *testing.T) {
 	mustGet("after Go was removed", "1.2.4", false)
 }
 
-func TestNothingIsBuiltFromAnotherSourceThanHlctls(t *testing.T) {
+func TestPackageIsBuiltOnlyFromTheSourceOfHlctl(t *testing.T) {
 	m := goInstalled(t)
 	write(t, m.home+"/module/agent/patch.go", "package agent")
 	_, calls, err := m.read()
@@ -112,7 +112,7 @@ func TestNothingIsBuiltFromAnotherSourceThanHlctls(t *testing.T) {
 	}
 }
 
-func TestWithoutGoOrInternetTheArchiveIsTheWayOut(t *testing.T) {
+func TestArchiveIsTheFixWithoutGoOrInternet(t *testing.T) {
 	for _, c := range []struct{ variable, value, says string }{
 		{"PATH", "", "go is not in the PATH"},
 		{"GOPROXY", "off", "go could not download hlctl's source:\n    module lookup disabled"},
@@ -131,7 +131,7 @@ func TestWithoutGoOrInternetTheArchiveIsTheWayOut(t *testing.T) {
 	}
 }
 
-func TestTheUsersUmaskDoesNotReachTheHost(t *testing.T) {
+func TestUsersUmaskDoesNotReachTheHost(t *testing.T) {
 	m := goInstalled(t)
 	stage := t.TempDir()
 	defer syscall.Umask(syscall.Umask(0o077))
@@ -160,7 +160,7 @@ func versionOfMake(t *testing.T, described string) string {
 }
 
 // Otherwise hosts upgrade would replace a package with that of the same commit, or call a newer one a downgrade.
-func TestACommitHasOnePackageVersionHoweverHlctlWasInstalled(t *testing.T) {
+func TestCommitHasOnePackageVersionHoweverHlctlWasInstalled(t *testing.T) {
 	for _, c := range []struct{ described, module, want string }{
 		{"185ad63", "v0.0.0-20260102030405-185ad63c0ffe", "0.0~git20260102.030405.185ad63"},
 		{"185ad63c", "v0.0.0-20260102030405-185ad63c0ffe", "0.0~git20260102.030405.185ad63"},
@@ -178,7 +178,7 @@ func TestACommitHasOnePackageVersionHoweverHlctlWasInstalled(t *testing.T) {
 	}
 }
 
-func TestThePackageOfAModifiedCheckoutHasTheTimeOfItsBuild(t *testing.T) {
+func TestPackageOfAModifiedCheckoutHasTheTimeOfItsBuild(t *testing.T) {
 	got := versionOfMake(t, "v1.2.0-dirty")
 	if want := regexp.MustCompile(`^1\.2\.0\+dirty\d{8}\.\d{6}$`); !want.MatchString(got) {
 		t.Errorf("version = %s, want a match of %s", got, want)

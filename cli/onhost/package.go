@@ -52,10 +52,10 @@ func Want(dir, checksum string) (PackageRef, error) {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		from = info.Main
 	}
-	return wantedOf(version.Packages(), from, dir, checksum)
+	return wantedPackage(version.Packages(), from, dir, checksum)
 }
 
-func wantedOf(built map[string]string, from debug.Module, dir, checksum string) (PackageRef, error) {
+func wantedPackage(built map[string]string, from debug.Module, dir, checksum string) (PackageRef, error) {
 	if checksum != "" {
 		sum := strings.ToLower(checksum)
 		if raw, err := hex.DecodeString(sum); err != nil || len(raw) != sha256.Size {
@@ -109,7 +109,7 @@ func (p *PackageRef) findByName() ([]byte, error) {
 	const restore = "install hlctl again: from its archive or .deb, or with make install"
 	dirs := []string{p.dir}
 	if p.dir == "" {
-		dirs = usualPlaces()
+		dirs = packageSearchDirs()
 	}
 
 	for _, dir := range dirs {
@@ -165,8 +165,8 @@ func (p *PackageRef) findBySum() error {
 	return errdefs.Errorf(errdefs.ErrRefused, "no package in %s has the checksum %s: %s", p.dir, p.sum, strings.Join(others, ", "))
 }
 
-// usualPlaces returns the folder of hlctl, and SharedPackages.
-func usualPlaces() []string {
+// packageSearchDirs returns the folder of hlctl, and SharedPackages.
+func packageSearchDirs() []string {
 	program, err := os.Executable()
 	if err == nil {
 		program, err = filepath.EvalSymlinks(program)

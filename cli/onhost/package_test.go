@@ -19,13 +19,13 @@ func write(t *testing.T, file, text string) {
 	}
 }
 
-func TestThePackageIsTheOneThatHlctlWasBuiltWith(t *testing.T) {
+func TestPackageIsTheOneThatHlctlWasBuiltWith(t *testing.T) {
 	const text = "a package"
 	dir := t.TempDir()
 	sum := SHA256([]byte(text))
 	read := func() (Package, error) {
 		built := map[string]string{"homelab_1.2.3_amd64.deb": sum, "homelab_1.2.3_arm64.deb": "00"}
-		w, err := wantedOf(built, debug.Module{}, dir, "")
+		w, err := wantedPackage(built, debug.Module{}, dir, "")
 		if err != nil {
 			t.Fatalf("wantedOf: %v", err)
 		}
@@ -52,7 +52,7 @@ func TestThePackageIsTheOneThatHlctlWasBuiltWith(t *testing.T) {
 	}
 }
 
-func TestAPackageThatCannotBeVerifiedIsRefusedWithAWayOut(t *testing.T) {
+func TestUnverifiablePackageIsRefusedWithAFix(t *testing.T) {
 	downloaded := debug.Module{Version: "v1.2.3", Sum: "h1:abc="}
 	for name, c := range map[string]struct {
 		from          debug.Module
@@ -67,7 +67,7 @@ func TestAPackageThatCannotBeVerifiedIsRefusedWithAWayOut(t *testing.T) {
 		"half a checksum":             {from: downloaded, dir: "dist", checksum: "abc", kind: errdefs.ErrInvalid, wayOut: "sha256sum"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := wantedOf(nil, c.from, c.dir, c.checksum)
+			_, err := wantedPackage(nil, c.from, c.dir, c.checksum)
 			WantError(t, err, c.kind, c.wayOut)
 		})
 	}

@@ -93,7 +93,7 @@ func (r Root) Journal(ctx context.Context, unit string) string {
 	if err != nil || out == "" {
 		return ""
 	}
-	return "\n    " + strings.ReplaceAll(clean(out), "\n", "\n    ")
+	return "\n    " + strings.ReplaceAll(replaceControlChars(out), "\n", "\n    ")
 }
 
 // PortsClosed returns why Proxmox's firewall blocks our daemons at the host's address. It returns "" if the ports
@@ -103,11 +103,11 @@ func (r Root) PortsClosed(ctx context.Context, address string) string {
 	if err != nil {
 		return ""
 	}
-	return clean(out)
+	return replaceControlChars(out)
 }
 
-// clean replaces the control characters that a terminal would obey.
-func clean(text string) string {
+// replaceControlChars replaces the control characters that a terminal would obey.
+func replaceControlChars(text string) string {
 	return strings.Map(func(r rune) rune {
 		if r != '\n' && unicode.IsControl(r) {
 			return '?'

@@ -17,15 +17,15 @@ const (
 	Revocations = "revocations.pem"
 )
 
-// enrolLimit bounds an enrolment, including the controller's answer.
-const enrolLimit = time.Minute
+// enrolTimeout bounds an enrolment, including the controller's answer.
+const enrolTimeout = time.Minute
 
 // Enrol has the agent or controller on the host (pki.RoleAgent, pki.RoleController) get its certificate with a
 // token, from the controller at IP:PORT.
 func (r Root) Enrol(ctx context.Context, role, at, token string, flags ...string) error {
 	argv := append([]string{"/usr/sbin/hl-" + role, "enrol", "--controller", at, "--token", "-"}, flags...)
 	// Pass the token on stdin, because arguments are visible in the process list.
-	_, err := r.Do(ctx, enrolLimit, strings.NewReader(token+"\n"), argv...)
+	_, err := r.Do(ctx, enrolTimeout, strings.NewReader(token+"\n"), argv...)
 	return err
 }
 

@@ -67,7 +67,7 @@ func Verify(ctx context.Context, at Address, trust Trust) (*Server, error) {
 	if err := checkValidity(cert, at, time.Now()); err != nil {
 		return nil, err
 	}
-	if err := trust.accept(ctx, at, fingerprintOf(cert)); err != nil {
+	if err := trust.acceptCertificate(ctx, at, fingerprintOf(cert)); err != nil {
 		return nil, err
 	}
 
@@ -120,8 +120,8 @@ func checkValidity(cert *x509.Certificate, at Address, now time.Time) error {
 	return nil
 }
 
-// accept returns nil if the certificate is pinned, or if the user accepts it now.
-func (t Trust) accept(ctx context.Context, at Address, shown Fingerprint) error {
+// acceptCertificate returns nil if the certificate is pinned, or if the user accepts it now.
+func (t Trust) acceptCertificate(ctx context.Context, at Address, shown Fingerprint) error {
 	pinned, line, err := readPin(t.PinFile, at)
 	unknown := fmt.Sprintf("%s has an unknown certificate, with the SHA-256 fingerprint\n  %s", at, shown)
 	switch {

@@ -108,11 +108,11 @@ func (c *Client) Get(ctx context.Context, path string) ([]byte, error) {
 	resp, err := c.session.Do(req.WithContext(ctx))
 	if resp == nil {
 		// The error may quote a malformed answer.
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "GET %s: %s", path, c.plain(causeOf(err)))
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "GET %s: %s", path, c.sanitizeText(causeOf(err)))
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return nil, c.refusal(path, resp)
+		return nil, c.responseError(path, resp)
 	}
 
 	var answer struct {
@@ -124,26 +124,26 @@ func (c *Client) Get(ctx context.Context, path string) ([]byte, error) {
 	return answer.Data, nil
 }
 
-// refusal returns the error of an answer. Proxmox puts the reason into the status line.
-func (c *Client) refusal(path string, resp *http.Response) error {
-	text := fmt.Sprintf("GET %s: %s", path, c.plain(resp.Status))
+// responseError returns the error of an answer. Proxmox puts the reason into the status line.
+func (c *Client) responseError(path string, resp *http.Response) error {
+	text := fmt.Sprintf("GET %s: %s", path, c.sanitizeText(resp.Status))
 	switch code := resp.StatusCode; {
 	case code == http.StatusUnauthorized:
 		return errdefs.Errorf(errdefs.ErrDenied, "%s", text)
 	case code == http.StatusInternalServerError && strings.Contains(resp.Status, ".conf' does not exist"):
 		return errdefs.Errorf(errdefs.ErrNotFound, "%s", text)
 	case code == statusNoHandshake:
-		return &BrokenError{"the host's API is not working (" + c.plain(resp.Status) + ")", renewCertificate}
+		return &BrokenError{"the host's API is not working (" + c.sanitizeText(resp.Status) + ")", renewCertificate}
 	case code == statusNoConnection && strings.Contains(resp.Status, "refused"):
-		return &BrokenError{"the host's API port is closed (" + c.plain(resp.Status) + ")", startProxy}
+		return &BrokenError{"the host's API port is closed (" + c.sanitizeText(resp.Status) + ")", startProxy}
 	case code == statusNoConnection:
-		return errdefs.Errorf(errdefs.ErrUnavailable, "the host is powered off or unreachable (%s)", c.plain(resp.Status))
+		return errdefs.Errorf(errdefs.ErrUnavailable, "the host is powered off or unreachable (%s)", c.sanitizeText(resp.Status))
 	}
 	return errors.New(text)
 }
 
-// plain makes a server's text safe to print.
-func (c *Client) plain(text string) string {
+// sanitizeText makes a server's text safe to print.
+func (c *Client) sanitizeText(text string) string {
 	return discover.Sanitize(strings.ReplaceAll(text, c.secret, redact.Hidden))
 }
 

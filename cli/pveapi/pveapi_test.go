@@ -179,7 +179,7 @@ func recordedCluster(t *testing.T, pairs ...string) *discover.Cluster {
 	return c
 }
 
-func TestTheRecordedClusterIsRead(t *testing.T) {
+func TestRecordedClusterIsRead(t *testing.T) {
 	c := recordedCluster(t, "/201/pending", "49")
 	if len(c.Hosts) != 3 {
 		t.Fatalf("hosts = %v, want 3", len(c.Hosts))
@@ -235,7 +235,7 @@ func TestTheRecordedClusterIsRead(t *testing.T) {
 	}
 }
 
-func TestANodeThatIsOffIsNamedAndSkipped(t *testing.T) {
+func TestOfflineNodeIsNamedAndSkipped(t *testing.T) {
 	c := recordedCluster(t, "/pve2/status", "54", "/resources", "55")
 	if len(c.Hosts) != 2 {
 		t.Errorf("hosts = %v, want 2", len(c.Hosts))
@@ -253,7 +253,7 @@ func TestANodeThatIsOffIsNamedAndSkipped(t *testing.T) {
 	}
 }
 
-func TestACertificateIsPinnedLikeAHostKey(t *testing.T) {
+func TestCertificateIsPinnedLikeAHostKey(t *testing.T) {
 	p := startProxyWith(t, func(*http.Request) string { return raw("HTTP/1.1 200 OK", `{"data":1}`) })
 	first := p.trust.Fingerprint
 	p.trust.Fingerprint = ""
@@ -299,7 +299,7 @@ func TestACertificateIsPinnedLikeAHostKey(t *testing.T) {
 	}
 }
 
-func TestTheTokenGoesToOneServerAndIntoNoError(t *testing.T) {
+func TestTokenGoesToOneServerAndIntoNoError(t *testing.T) {
 	var elsewhere atomic.Int32
 	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { elsewhere.Add(1) }))
 	t.Cleanup(other.Close)

@@ -44,11 +44,11 @@ type backups struct {
 	contents backup.Contents
 }
 
-// offerPlace adds the backups that --from names.
-func (b *backups) offerPlace(ctx context.Context, from, credentials string) error {
+// addFromPlace adds the backups that --from names.
+func (b *backups) addFromPlace(ctx context.Context, from, credentials string) error {
 	source, err := backup.Open(from, credentials)
 	if err == nil {
-		err = b.offer(ctx, source, from)
+		err = b.addFromSource(ctx, source, from)
 	}
 	if err == nil && len(b.untried) == 0 {
 		err = errors.New("no backup found")
@@ -59,16 +59,16 @@ func (b *backups) offerPlace(ctx context.Context, from, credentials string) erro
 	return nil
 }
 
-// offerHosts adds the backups that the hosts keep.
-func (b *backups) offerHosts(ctx context.Context, hosts []*host) {
+// addFromHosts adds the backups that the hosts keep.
+func (b *backups) addFromHosts(ctx context.Context, hosts []*host) {
 	for _, h := range hosts {
-		if err := b.offer(ctx, backup.Agent{Client: h.agent}, h.name); err != nil && !rpc.IsUnknownCall(err) {
+		if err := b.addFromSource(ctx, backup.Agent{Client: h.agent}, h.name); err != nil && !rpc.IsUnknownCall(err) {
 			b.skipped = append(b.skipped, fmt.Sprintf("the backups on %s: %v", h.name, err))
 		}
 	}
 }
 
-func (b *backups) offer(ctx context.Context, source backup.Source, place string) error {
+func (b *backups) addFromSource(ctx context.Context, source backup.Source, place string) error {
 	if b.listed[place] {
 		return nil
 	}
@@ -82,9 +82,9 @@ func (b *backups) offer(ctx context.Context, source backup.Source, place string)
 	return err
 }
 
-// choose downloads the newest of the offered backups that opens, unless the chosen one is as new. It returns an error if
+// downloadNewest downloads the newest of the offered backups that opens, unless the chosen one is as new. It returns an error if
 // there are backups, and none opens.
-func (b *backups) choose(ctx context.Context) error {
+func (b *backups) downloadNewest(ctx context.Context) error {
 	slices.SortStableFunc(b.untried, func(x, y candidate) int { return backup.NewestFirst(x.File, y.File) })
 	untried := b.untried
 	b.untried = nil
@@ -126,21 +126,21 @@ func (b *backups) download(ctx context.Context, c candidate) (contents backup.Co
 		return contents, err
 	}
 	defer from.Close()
-	err = durable.WriteFrom(b.file(), "partial-*", func(w io.Writer) (err error) {
+	err = durable.WriteFrom(b.localPath(), "partial-*", func(w io.Writer) (err error) {
 		contents, err = backup.Read(io.TeeReader(from, w), b.key, nil)
 		return err
 	})
 	return contents, err
 }
 
-func (b *backups) file() string { return filepath.Join(b.dir, backup.RestoreFile) }
+func (b *backups) localPath() string { return filepath.Join(b.dir, backup.RestoreFile) }
 
 // copyTo copies the chosen backup, if there is one.
 func (b *backups) copyTo(file string) error {
 	if b.chosen == nil {
 		return nil
 	}
-	from, err := os.Open(b.file())
+	from, err := os.Open(b.localPath())
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-func TestTheNewestBackupThatOpensIsChosen(t *testing.T) {
+func TestNewestBackupThatOpensIsChosen(t *testing.T) {
 	keyOf := func(b byte) mark.Key {
 		key, err := mark.NewKey(bytes.Repeat([]byte{b}, mark.KeySize))
 		if err != nil {
@@ -42,10 +42,10 @@ func TestTheNewestBackupThatOpensIsChosen(t *testing.T) {
 
 	choose := func(key mark.Key) (*backups, error) {
 		b := &backups{key: key, dir: t.TempDir(), listed: map[string]bool{}}
-		if err := b.offerPlace(t.Context(), dir, ""); err != nil {
+		if err := b.addFromPlace(t.Context(), dir, ""); err != nil {
 			t.Fatal(err)
 		}
-		return b, b.choose(t.Context())
+		return b, b.downloadNewest(t.Context())
 	}
 
 	b, err := choose(keyOf(1))
@@ -64,15 +64,15 @@ func TestTheNewestBackupThatOpensIsChosen(t *testing.T) {
 	}
 }
 
-func TestASuccessorDoesNotShareANameWithAControllerElsewhere(t *testing.T) {
+func TestNewControllerDoesNotShareANameWithOneElsewhere(t *testing.T) {
 	earlier := map[string]string{"192.0.2.11:8401": "pve2", "192.0.2.13:8401": "pve2-2"}
-	for want, next := range map[string]successor{
+	for want, next := range map[string]replacementController{
 		"pve2":       {address: "192.0.2.11:8401", host: "pve1"},
 		"pve2-3":     {address: "192.0.2.12:8401", host: "pve2"},
 		"pve4":       {address: "192.0.2.14:8401", host: "pve4"},
 		"controller": {address: "192.0.2.15:8401"},
 	} {
-		if got := freeName(next, earlier); got != want {
+		if got := newControllerName(next, earlier); got != want {
 			t.Errorf("%+v is named %s, want %s", next, got, want)
 		}
 	}

@@ -16,8 +16,8 @@ func (r *recovery) configureStep() command.Step {
 func (r *recovery) dryRunConfigure(live []string) error {
 	step := r.configureStep()
 	if r.env.Format == "table" {
-		r.say("", "The controller of fleet %s is running at %s.", r.keys.root.Fleet(), human.Enumerate(live))
-		r.say("+ ", "%s", step.Reason)
+		r.printWrapped("", "The controller of fleet %s is running at %s.", r.keys.root.Fleet(), human.Enumerate(live))
+		r.printWrapped("+ ", "%s", step.Reason)
 	}
 	var p command.OwnPlan
 	p.Add(step)
@@ -25,7 +25,7 @@ func (r *recovery) dryRunConfigure(live []string) error {
 }
 
 // replacementPlan returns what showPlan shows, for scripts.
-func (r *recovery) replacementPlan(next successor) (p command.OwnPlan) {
+func (r *recovery) replacementPlan(next replacementController) (p command.OwnPlan) {
 	p.Add(r.configureStep())
 	p.Add(command.Step{Action: "lock-out", Reason: "all earlier controllers are permanently locked out"})
 
@@ -38,7 +38,7 @@ func (r *recovery) replacementPlan(next successor) (p command.OwnPlan) {
 		p.Add(command.Step{Action: "add-agent", Host: next.host, Reason: "the host is not enrolled in the fleet"})
 	}
 
-	for _, host := range names(r.survey.silent()) {
+	for _, host := range hostNames(r.survey.unreachableHosts()) {
 		p.Skip(host, "the host is unreachable, and may have a newer backup")
 	}
 	for _, text := range r.backups.skipped {

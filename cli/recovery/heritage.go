@@ -14,8 +14,8 @@ import (
 // higher number than its own, and the old controller may have sent further lists to hosts that do not answer now.
 const listLead = 1000
 
-// heritage is the trust that a new controller takes over, gathered from agents and backups.
-type heritage struct {
+// inheritedTrust is the trust that a new controller takes over, gathered from agents and backups.
+type inheritedTrust struct {
 	roots      []byte
 	gossipKeys [][]byte
 	list       *pki.Revocations // the newest one
@@ -24,7 +24,7 @@ type heritage struct {
 }
 
 // add takes in the trust of one source, and the certificates that it has shown. Of gossip keys, the first ones stay.
-func (h *heritage) add(t *trustv1.Trust, shown []*x509.Certificate) {
+func (h *inheritedTrust) add(t *trustv1.Trust, shown []*x509.Certificate) {
 	if len(t.GetRoots()) > 0 && (h.roots == nil || pki.BundleNumber(t.GetRoots()) > pki.BundleNumber(h.roots)) {
 		h.roots = t.GetRoots()
 	}
@@ -48,8 +48,8 @@ func (h *heritage) add(t *trustv1.Trust, shown []*x509.Certificate) {
 	}
 }
 
-// lockOut returns a revocation list that also retires the issuing CAs of all earlier controllers.
-func (h *heritage) lockOut(successor *pki.CA, now time.Time) (*pki.Revocations, error) {
+// revokeEarlierCAs returns a revocation list that also retires the issuing CAs of all earlier controllers.
+func (h *inheritedTrust) revokeEarlierCAs(successor *pki.CA, now time.Time) (*pki.Revocations, error) {
 	entries := map[string]time.Time{}
 	for _, ca := range h.issuingCAs {
 		entries[pki.Retirement(ca)] = now.UTC().Truncate(time.Second)

@@ -19,8 +19,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/textfile"
 )
 
-// visitLife is the lifetime of the certificates with which hlctl asks the fleet.
-const visitLife = 6 * time.Hour
+// credentialsLifetime is the lifetime of the certificates with which hlctl asks the fleet.
+const credentialsLifetime = 6 * time.Hour
 
 // keys are the two keys that people save, and the root certificate, which they may not have saved.
 type keys struct {
@@ -85,9 +85,9 @@ func (k *keys) findRoot(ctx context.Context, addresses []string) error {
 	return errNothingFound
 }
 
-// visitAs returns credentials for a role. Their files are in dir.
-func (k *keys) visitAs(role, dir string) (*rpc.Credentials, error) {
-	pair, err := k.root.Issue(pki.Identity{Role: role, Name: "recover"}, visitLife, time.Now())
+// credentialsFor returns credentials for a role. Their files are in dir.
+func (k *keys) credentialsFor(role, dir string) (*rpc.Credentials, error) {
+	pair, err := k.root.Issue(pki.Identity{Role: role, Name: "recover"}, credentialsLifetime, time.Now())
 	if err != nil {
 		return nil, err
 	}

@@ -107,7 +107,7 @@ type recovery struct {
 	keys     keys
 	survey   survey
 	backups  backups
-	heritage heritage
+	heritage inheritedTrust
 	settings settings
 }
 
@@ -126,7 +126,7 @@ func (r *recovery) run(ctx context.Context) (err error) {
 	defer r.survey.close()
 	r.backups = backups{key: r.keys.fleetKey, dir: r.scratch, listed: map[string]bool{}}
 
-	live, err := r.look(ctx)
+	live, err := r.surveyFleet(ctx)
 	switch {
 	case err != nil:
 		return err
@@ -134,7 +134,7 @@ func (r *recovery) run(ctx context.Context) (err error) {
 		return r.configureOnly(live)
 	}
 
-	for _, h := range r.survey.answering() {
+	for _, h := range r.survey.reachableHosts() {
 		if at := h.knows.GetListening(); len(at) > 0 && !r.replace {
 			return fmt.Errorf("nothing was done: %s reaches a controller at %s, but this machine cannot use it\n"+
 				"  check the network and the firewall; to replace the controller anyway, add --replace", h.name, at[0])
@@ -191,14 +191,14 @@ func newAdminName(hostname string) string {
 	return fmt.Sprintf("admin-%.30s-%s", label, suffix)
 }
 
-// look asks all agents that can be found, and returns the addresses of the controllers that answer.
-func (r *recovery) look(ctx context.Context) (live []string, err error) {
+// surveyFleet asks all agents that can be found, and returns the addresses of the controllers that answer.
+func (r *recovery) surveyFleet(ctx context.Context) (live []string, err error) {
 	agents, controllers := r.firstAddresses()
 	if r.from != "" {
-		if err := r.backups.offerPlace(ctx, r.from, r.credentials); err != nil {
+		if err := r.backups.addFromPlace(ctx, r.from, r.credentials); err != nil {
 			return nil, err
 		}
-		if err := r.backups.choose(ctx); err != nil {
+		if err := r.backups.downloadNewest(ctx); err != nil {
 			return nil, err
 		}
 		r.keys.useRootIn(r.backups.contents.Roots)
@@ -208,14 +208,14 @@ func (r *recovery) look(ctx context.Context) (live []string, err error) {
 	if err := r.keys.findRoot(ctx, slices.Concat(slices.Sorted(maps.Keys(agents)), controllers)); err != nil {
 		return nil, err
 	}
-	if r.survey.creds, err = r.keys.visitAs(pki.RoleController, r.scratch); err != nil {
+	if r.survey.creds, err = r.keys.credentialsFor(pki.RoleController, r.scratch); err != nil {
 		return nil, err
 	}
 	r.survey.hosts = map[string]*host{}
-	r.survey.ask(ctx, agents)
-	r.inherit()
+	r.survey.askAgents(ctx, agents)
+	r.gatherAgentTrust()
 
-	admin, err := r.keys.visitAs(pki.RoleAdmin, r.scratch)
+	admin, err := r.keys.credentialsFor(pki.RoleAdmin, r.scratch)
 	if err != nil {
 		return nil, err
 	}
@@ -243,9 +243,9 @@ func (r *recovery) firstAddresses() (agents map[string]string, controllers []str
 	return agents, append(controllers, c.Controllers...)
 }
 
-// inherit gathers the trust of the agents that answered.
-func (r *recovery) inherit() {
-	for _, h := range r.survey.answering() {
+// gatherAgentTrust gathers the trust of the agents that answered.
+func (r *recovery) gatherAgentTrust() {
+	for _, h := range r.survey.reachableHosts() {
 		r.heritage.add(h.knows.GetTrust(), h.chain)
 	}
 }

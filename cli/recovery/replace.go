@@ -25,8 +25,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/durable"
 )
 
-// successor is the new controller.
-type successor struct {
+// replacementController is the new controller.
+type replacementController struct {
 	name, address string // the address is IP:PORT
 	// host is the name of its host. It is empty if the host has no agent, and SSH is not used.
 	host string
@@ -46,7 +46,7 @@ func (r *recovery) replaceController(ctx context.Context, live []string) error {
 	}
 
 	defer r.installer.Close()
-	next, err := r.chooseSuccessor(ctx)
+	next, err := r.chooseNewController(ctx)
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (r *recovery) replaceController(ctx context.Context, live []string) error {
 	if err != nil {
 		return err
 	}
-	if err := r.lockOut(ctx, list); err != nil {
+	if err := r.lockOutOldControllers(ctx, list); err != nil {
 		return fmt.Errorf("%w\n  to continue, run the same command again", err)
 	}
 
@@ -92,21 +92,21 @@ func (r *recovery) replaceController(ctx context.Context, live []string) error {
 func (r *recovery) findBackup(ctx context.Context) error {
 	named, err := os.Stat(r.from)
 	searches := !r.noBackup && (err != nil || named.IsDir())
-	for asked := -1; searches && asked < len(r.survey.answering()); {
-		asked = len(r.survey.answering())
-		r.backups.offerHosts(ctx, r.survey.answering())
-		if err := r.backups.choose(ctx); err != nil {
+	for asked := -1; searches && asked < len(r.survey.reachableHosts()); {
+		asked = len(r.survey.reachableHosts())
+		r.backups.addFromHosts(ctx, r.survey.reachableHosts())
+		if err := r.backups.downloadNewest(ctx); err != nil {
 			return err
 		}
-		r.survey.ask(ctx, byAddress(r.backups.contents.Agents))
+		r.survey.askAgents(ctx, byAddress(r.backups.contents.Agents))
 	}
-	if len(r.survey.answering()) == 0 && r.backups.chosen == nil {
+	if len(r.survey.reachableHosts()) == 0 && r.backups.chosen == nil {
 		return errNothingFound
 	}
 
-	r.inherit()
+	r.gatherAgentTrust()
 	c := r.backups.contents
-	if r.backups.chosen != nil && len(r.survey.answering()) == 0 && !r.keys.useRootIn(c.Roots) {
+	if r.backups.chosen != nil && len(r.survey.reachableHosts()) == 0 && !r.keys.useRootIn(c.Roots) {
 		return errors.New("nothing was done: the root key does not belong to this backup; name the right one with --root-key FILE")
 	}
 	r.heritage.add(&trustv1.Trust{Roots: c.Roots, Revocations: c.Revocations, GossipKeys: c.GossipKeys}, pki.CertificatesIn(c.IssuingCAs))
@@ -116,8 +116,8 @@ func (r *recovery) findBackup(ctx context.Context) error {
 	return nil
 }
 
-func (r *recovery) chooseSuccessor(ctx context.Context) (successor, error) {
-	next := successor{name: r.controller, address: netip.AddrPortFrom(r.ip, client.ControllerPort).String()}
+func (r *recovery) chooseNewController(ctx context.Context) (replacementController, error) {
+	next := replacementController{name: r.controller, address: netip.AddrPortFrom(r.ip, client.ControllerPort).String()}
 	if h := r.survey.hosts[netip.AddrPortFrom(r.ip, onhost.AgentPort).String()]; h != nil {
 		next.host = h.name
 	}
@@ -129,18 +129,18 @@ func (r *recovery) chooseSuccessor(ctx context.Context) (successor, error) {
 		var enrolled bool
 		next.host, enrolled = r.installer.Host()
 		next.enrols = !enrolled
-		next.reinstalled = !enrolled && slices.ContainsFunc(r.survey.silent(), func(h *host) bool { return h.name == next.host })
+		next.reinstalled = !enrolled && slices.ContainsFunc(r.survey.unreachableHosts(), func(h *host) bool { return h.name == next.host })
 	}
 
 	if next.name == "" {
-		next.name = freeName(next, r.survey.controllers())
+		next.name = newControllerName(next, r.survey.controllers())
 	}
 	return next, nil
 }
 
-// freeName returns the name of the controller that had the address, or else one that no controller had. Two controllers
+// newControllerName returns the name of the controller that had the address, or else one that no controller had. Two controllers
 // with one name would push each other out of the gossip if the old one returned.
-func freeName(next successor, earlier map[string]string) string {
+func newControllerName(next replacementController, earlier map[string]string) string {
 	if name := earlier[next.address]; name != "" {
 		return name
 	}
@@ -169,7 +169,7 @@ func (r *recovery) confirm(ctx context.Context) error {
 
 // writeFiles writes hlctl's context and the controller's folder. It returns their names, and the list that locks the
 // earlier controllers out.
-func (r *recovery) writeFiles(next successor) (name, dir string, list *pki.Revocations, err error) {
+func (r *recovery) writeFiles(next replacementController) (name, dir string, list *pki.Revocations, err error) {
 	fleet, name, err := r.writeContext([]string{next.address})
 	if err != nil {
 		return "", "", nil, err
@@ -181,8 +181,8 @@ func (r *recovery) writeFiles(next successor) (name, dir string, list *pki.Revoc
 	}
 
 	var seeds []string
-	for _, h := range slices.Concat(r.survey.answering(), r.survey.silent()) {
-		seeds = append(seeds, h.gossip())
+	for _, h := range slices.Concat(r.survey.reachableHosts(), r.survey.unreachableHosts()) {
+		seeds = append(seeds, h.gossipAddress())
 	}
 	dir, issuing, err := fleet.Controller(c, next.name, r.ip, seeds, map[string][]byte{
 		trust.FleetKeyFile: r.keys.fleetKeyText, "gossip.keys": gossip.EncodeKeys(r.heritage.gossipKeys),
@@ -191,20 +191,20 @@ func (r *recovery) writeFiles(next successor) (name, dir string, list *pki.Revoc
 		return "", "", nil, err
 	}
 
-	if list, err = r.heritage.lockOut(issuing, time.Now()); err != nil {
+	if list, err = r.heritage.revokeEarlierCAs(issuing, time.Now()); err != nil {
 		return "", "", nil, err
 	}
 	err = durable.Write(filepath.Join(dir, onhost.Revocations), list.PEM())
 	return name, dir, list, errors.Join(err, r.settings.writeInto(dir), r.backups.copyTo(filepath.Join(dir, backup.RestoreFile)))
 }
 
-// lockOut gives the agents that answer the new list, and the gossip keys of the new controller. That controller sends both
+// lockOutOldControllers gives the agents that answer the new list, and the gossip keys of the new controller. That controller sends both
 // to the others when they return.
-func (r *recovery) lockOut(ctx context.Context, list *pki.Revocations) error {
+func (r *recovery) lockOutOldControllers(ctx context.Context, list *pki.Revocations) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout+time.Duration(len(r.survey.hosts))*time.Second)
 	defer cancel()
 	var errs []error
-	for _, h := range r.survey.answering() {
+	for _, h := range r.survey.reachableHosts() {
 		_, err := h.agent.SetTrust(ctx, &agentv1.SetTrustRequest{Trust: &trustv1.Trust{Revocations: list.PEM(), GossipKeys: r.heritage.gossipKeys}})
 		if err != nil {
 			errs = append(errs, fmt.Errorf("lock the old controller out on %s: %w", h.name, err))

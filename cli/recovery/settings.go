@@ -76,16 +76,16 @@ func (s settings) has(section backup.Section) bool {
 func (r *recovery) showSettings() {
 	s := r.settings
 	if on := s.restored.On(); len(on) > 0 {
-		r.say("    ", "with the backup's settings for %s", enumerate(on))
+		r.printWrapped("    ", "with the backup's settings for %s", sectionsText(on))
 	}
 	if len(s.kept) > 0 {
-		r.say("    ", "the host keeps its own settings for %s", enumerate(s.kept))
+		r.printWrapped("    ", "the host keeps its own settings for %s", sectionsText(s.kept))
 	}
 	for _, section := range slices.Sorted(maps.Keys(s.restored.LeftOut)) {
-		r.say("    ", "without the settings for %s, which did not work: %s", sectionWords[section], s.restored.LeftOut[section])
+		r.printWrapped("    ", "without the settings for %s, which did not work: %s", sectionWords[section], s.restored.LeftOut[section])
 	}
 	if r.backups.chosen != nil && r.backups.contents.Settings == nil {
-		r.say("    ", "this backup is from an older version, and has no settings for notifications, MQTT, metrics or the dashboard")
+		r.printWrapped("    ", "this backup is from an older version, and has no settings for notifications, MQTT, metrics or the dashboard")
 	}
 }
 
@@ -93,27 +93,27 @@ func (r *recovery) showSettings() {
 func (r *recovery) showSettingsResult() {
 	s := r.settings.restored
 	if !r.settings.has(backup.SectionNotify) {
-		r.say("", "Notifications are off. To enable them, add notify to %s on the controller's host. See docs/reference/monitoring.md", onhost.ControllerConfig)
+		r.printWrapped("", "Notifications are off. To enable them, add notify to %s on the controller's host. See docs/reference/monitoring.md", onhost.ControllerConfig)
 	}
 
 	moved := s.Address != r.ip.String()
 	if s.Metrics != nil && moved {
-		r.say("", "The metrics are now at %s. Change the target in Prometheus.", s.Metrics.Listen)
+		r.printWrapped("", "The metrics are now at %s. Change the target in Prometheus.", s.Metrics.Listen)
 	}
 	if s.Web == nil {
 		return
 	}
 
-	r.say("", "The dashboard is at %s. Browsers need a new invitation.", s.Web.Address)
+	r.printWrapped("", "The dashboard is at %s. Browsers need a new invitation.", s.Web.Address)
 	if s.Web.URL != "" && moved {
-		r.say("", "Check that %s points to the new address.", s.Web.URL)
+		r.printWrapped("", "Check that %s points to the new address.", s.Web.URL)
 	}
 	if s.Web.Cert != "" {
-		r.say("", "Renewals of the dashboard's certificate must now go to %s and %s.", s.Web.Cert, s.Web.Key)
+		r.printWrapped("", "Renewals of the dashboard's certificate must now go to %s and %s.", s.Web.Cert, s.Web.Key)
 	}
 }
 
-func enumerate(sections []backup.Section) string {
+func sectionsText(sections []backup.Section) string {
 	var words []string
 	for _, section := range sections {
 		words = append(words, sectionWords[section])

@@ -41,7 +41,7 @@ type recoveredDoc struct {
 func (r *recovery) doc(done result, context string, controllers []string) recoveredDoc {
 	doc := recoveredDoc{
 		Result: done, Fleet: r.keys.root.Fleet(), Context: context, Controllers: controllers,
-		Answering: names(r.survey.answering()), Silent: names(r.survey.silent()), Specs: []string{},
+		Answering: hostNames(r.survey.reachableHosts()), Silent: hostNames(r.survey.unreachableHosts()), Specs: []string{},
 		Settings: append([]backup.Section{}, r.settings.restored.On()...),
 	}
 	if done != configured {
@@ -51,7 +51,7 @@ func (r *recovery) doc(done result, context string, controllers []string) recove
 	return doc
 }
 
-func names(hosts []*host) []string {
+func hostNames(hosts []*host) []string {
 	all := []string{}
 	for _, h := range hosts {
 		all = append(all, h.name)
@@ -59,51 +59,51 @@ func names(hosts []*host) []string {
 	return slices.Compact(all)
 }
 
-// say prints a sentence after a mark, wrapped.
-func (r *recovery) say(mark, format string, args ...any) {
+// printWrapped prints a sentence after a mark, wrapped.
+func (r *recovery) printWrapped(mark, format string, args ...any) {
 	r.env.Println(r.env.After(mark, fmt.Sprintf(format, args...)))
 }
 
 func (r *recovery) showConfigured(doc recoveredDoc) {
-	r.say("", "The controller of fleet %s is running at %s. Nothing was changed there.", doc.Fleet, human.Enumerate(doc.Controllers))
-	r.say("", "This machine uses it as context %s in %s.", doc.Context, r.config)
+	r.printWrapped("", "The controller of fleet %s is running at %s. Nothing was changed there.", doc.Fleet, human.Enumerate(doc.Controllers))
+	r.printWrapped("", "This machine uses it as context %s in %s.", doc.Context, r.config)
 	fmt.Fprint(r.env.Out, "\nNext:\n")
-	r.next(doc, "status", "")
-	r.next(doc, "spec", "prints the Spec that was applied last")
+	r.printNextCommand(doc, "status", "")
+	r.printNextCommand(doc, "spec", "prints the Spec that was applied last")
 	r.env.Println("To replace that controller anyway, add --replace.")
 }
 
-func (r *recovery) showPlan(next successor, live []string) {
+func (r *recovery) showPlan(next replacementController, live []string) {
 	if len(live) == 0 {
-		r.say("", "No controller of fleet %s responds.", r.keys.root.Fleet())
+		r.printWrapped("", "No controller of fleet %s responds.", r.keys.root.Fleet())
 	}
-	if answering := names(r.survey.answering()); len(answering) > 0 {
-		r.say("", "Reachable hosts: %s", strings.Join(answering, ", "))
+	if answering := hostNames(r.survey.reachableHosts()); len(answering) > 0 {
+		r.printWrapped("", "Reachable hosts: %s", strings.Join(answering, ", "))
 	}
-	if silent := names(r.survey.silent()); len(silent) > 0 {
-		r.say("", "Unreachable hosts, which may have a newer backup: %s", strings.Join(silent, ", "))
+	if silent := hostNames(r.survey.unreachableHosts()); len(silent) > 0 {
+		r.printWrapped("", "Unreachable hosts, which may have a newer backup: %s", strings.Join(silent, ", "))
 	}
 	for _, text := range r.backups.skipped {
-		r.say("", "Skipped: %s", text)
+		r.printWrapped("", "Skipped: %s", text)
 	}
 
 	r.env.Println()
-	r.say("+ ", "controller %s at %s", next.name, r.ip)
+	r.printWrapped("+ ", "controller %s at %s", next.name, r.ip)
 	if b := r.backups.chosen; b != nil {
-		r.say("    ", "with the backup of %s, from %s", terminal.Ago(r.backups.contents.Written, r.env.Now()), b.place)
+		r.printWrapped("    ", "with the backup of %s, from %s", terminal.Ago(r.backups.contents.Written, r.env.Now()), b.place)
 		if specs := r.backups.contents.SpecNames; len(specs) > 1 {
-			r.say("    ", "the backup contains the Specs %s, and %s", human.Enumerate(specs), terminal.Plural(len(r.backups.contents.Snapshots()), "etcd snapshot", "etcd snapshots"))
+			r.printWrapped("    ", "the backup contains the Specs %s, and %s", human.Enumerate(specs), terminal.Plural(len(r.backups.contents.Snapshots()), "etcd snapshot", "etcd snapshots"))
 		}
 	} else {
-		r.say("    ", "without a backup, so with no Spec or history; VMs are found by their ownership markers")
+		r.printWrapped("    ", "without a backup, so with no Spec or history; VMs are found by their ownership markers")
 	}
 	r.showSettings()
 
 	switch {
 	case next.reinstalled:
-		r.say("+ ", "a new host agent on %s; the old agent's certificate is revoked", next.host)
+		r.printWrapped("+ ", "a new host agent on %s; the old agent's certificate is revoked", next.host)
 	case next.enrols:
-		r.say("+ ", "a host agent on %s", next.host)
+		r.printWrapped("+ ", "a host agent on %s", next.host)
 	}
 
 	earlier := slices.Collect(maps.Values(r.survey.controllers()))
@@ -111,57 +111,57 @@ func (r *recovery) showPlan(next successor, live []string) {
 		earlier = append(earlier, name)
 	}
 	slices.Sort(earlier)
-	r.say("! ", "%s", human.Join(": ", "all earlier controllers are permanently locked out", strings.Join(slices.Compact(earlier), ", ")))
+	r.printWrapped("! ", "%s", human.Join(": ", "all earlier controllers are permanently locked out", strings.Join(slices.Compact(earlier), ", ")))
 	fmt.Fprint(r.env.Out, "\nNo VM is changed.\n")
 }
 
-func (r *recovery) showResult(doc recoveredDoc, next successor, live []string) {
+func (r *recovery) showResult(doc recoveredDoc, next replacementController, live []string) {
 	if doc.Result == prepared {
-		r.say("", "The controller's files are in %s.", doc.Folder)
+		r.printWrapped("", "The controller's files are in %s.", doc.Folder)
 	} else {
-		r.say("", "The controller %s is running at %s.", next.name, next.address)
+		r.printWrapped("", "The controller %s is running at %s.", next.name, next.address)
 	}
 	r.showSettingsResult()
 	for _, address := range slices.DeleteFunc(live, func(address string) bool { return address == next.address }) {
-		r.say("", "The old controller is still running. On %s: systemctl disable --now %s", ipOf(address), strings.TrimSuffix(onhost.ControllerService, ".service"))
+		r.printWrapped("", "The old controller is still running. On %s: systemctl disable --now %s", ipOf(address), strings.TrimSuffix(onhost.ControllerService, ".service"))
 	}
 
 	fmt.Fprint(r.env.Out, "\nNext:\n")
 	if doc.Result == prepared {
-		r.next(doc, "hosts add root@"+r.ip.String(), "installs the files (or see docs/reference/install.md)")
+		r.printNextCommand(doc, "hosts add root@"+r.ip.String(), "installs the files (or see docs/reference/install.md)")
 	}
-	if slices.ContainsFunc(r.survey.answering(), func(h *host) bool { return h.old }) {
-		r.next(doc, "hosts upgrade", "older agents still accept the old controller")
+	if slices.ContainsFunc(r.survey.reachableHosts(), func(h *host) bool { return h.old }) {
+		r.printNextCommand(doc, "hosts upgrade", "older agents still accept the old controller")
 	}
-	for _, h := range r.survey.silent() {
+	for _, h := range r.survey.unreachableHosts() {
 		if h.name != next.host || doc.Result == prepared {
-			r.next(doc, "hosts add root@"+ipOf(h.address)+" --replace", "if "+h.name+" is reinstalled")
+			r.printNextCommand(doc, "hosts add root@"+ipOf(h.address)+" --replace", "if "+h.name+" is reinstalled")
 		}
 	}
 	if r.settings.has(backup.SectionNotify) || r.settings.has(backup.SectionMQTT) {
-		r.next(doc, "notify test", "checks that the new controller reaches you")
+		r.printNextCommand(doc, "notify test", "checks that the new controller reaches you")
 	}
 
 	switch {
 	case doc.Backup == nil:
-		r.next(doc, "apply -f homelab.yaml", "with your Spec")
+		r.printNextCommand(doc, "apply -f homelab.yaml", "with your Spec")
 	case len(doc.Specs) > 1:
-		r.next(doc, "status", "")
+		r.printNextCommand(doc, "status", "")
 		for _, name := range doc.Specs {
-			r.next(doc, "spec --spec "+name, "prints that Spec")
+			r.printNextCommand(doc, "spec --spec "+name, "prints that Spec")
 			if len(doc.Answering) == 0 {
-				r.next(doc, "apply --spec "+name, "shows what is missing, and how to restore its cluster")
+				r.printNextCommand(doc, "apply --spec "+name, "shows what is missing, and how to restore its cluster")
 			}
 		}
 	case len(doc.Answering) == 0:
-		r.next(doc, "apply", "shows what is missing, and how to restore the cluster")
+		r.printNextCommand(doc, "apply", "shows what is missing, and how to restore the cluster")
 	default:
-		r.next(doc, "status", "")
+		r.printNextCommand(doc, "status", "")
 	}
 }
 
-// next prints a command, with the context if that is not the current one.
-func (r *recovery) next(doc recoveredDoc, command, why string) {
+// printNextCommand prints a command, with the context if that is not the current one.
+func (r *recovery) printNextCommand(doc recoveredDoc, command, why string) {
 	if current, err := (&client.Client{Config: r.config}).LoadContext(); err != nil || current.Name() != doc.Context {
 		command = "--context " + doc.Context + " " + command
 	}

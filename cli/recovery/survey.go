@@ -44,8 +44,8 @@ type survey struct {
 	hosts map[string]*host // by address
 }
 
-// ask asks the agents, by address, and all others that they know. It skips those that it has asked before.
-func (s *survey) ask(ctx context.Context, names map[string]string) {
+// askAgents asks the agents, by address, and all others that they know. It skips those that it has asked before.
+func (s *survey) askAgents(ctx context.Context, names map[string]string) {
 	for len(names) > 0 {
 		var round []*host
 		var asking sync.WaitGroup
@@ -101,35 +101,35 @@ func (h *host) ask(ctx context.Context, creds *rpc.Credentials) error {
 	return err
 }
 
-// gossip returns the agent's gossip address.
-func (h *host) gossip() string {
+// gossipAddress returns the agent's gossip address.
+func (h *host) gossipAddress() string {
 	at, _ := netip.ParseAddrPort(h.address)
 	return cmp.Or(h.knows.GetGossip(), netip.AddrPortFrom(at.Addr(), onhost.AgentGossipPort).String())
 }
 
-// sorted returns the hosts by name.
-func (s *survey) sorted() []*host {
+// sortedHosts returns the hosts by name.
+func (s *survey) sortedHosts() []*host {
 	return slices.SortedFunc(maps.Values(s.hosts), func(a, b *host) int { return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.address, b.address)) })
 }
 
-// answering returns the hosts that answered.
-func (s *survey) answering() []*host {
-	return slices.DeleteFunc(s.sorted(), func(h *host) bool { return h.err != nil })
+// reachableHosts returns the hosts that answered.
+func (s *survey) reachableHosts() []*host {
+	return slices.DeleteFunc(s.sortedHosts(), func(h *host) bool { return h.err != nil })
 }
 
-// silent returns the known hosts that answered at none of their addresses.
-func (s *survey) silent() []*host {
-	return slices.DeleteFunc(s.sorted(), func(h *host) bool { return h.name == "" || s.answers(h.name) })
+// unreachableHosts returns the known hosts that answered at none of their addresses.
+func (s *survey) unreachableHosts() []*host {
+	return slices.DeleteFunc(s.sortedHosts(), func(h *host) bool { return h.name == "" || s.isReachable(h.name) })
 }
 
-func (s *survey) answers(name string) bool {
+func (s *survey) isReachable(name string) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(s.hosts)), func(h *host) bool { return h.name == name && h.err == nil })
 }
 
 // controllers returns the names of the controllers that the agents have seen, by address.
 func (s *survey) controllers() map[string]string {
 	names := map[string]string{}
-	for _, h := range s.answering() {
+	for _, h := range s.reachableHosts() {
 		// An agent lists the latest controller first.
 		for _, c := range slices.Backward(h.knows.GetControllers()) {
 			names[c.GetAddress()] = c.GetName()

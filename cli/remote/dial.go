@@ -46,7 +46,7 @@ type Options struct {
 // changed key, whatever the options say. It adds an unknown key that is accepted to the file of known hosts. It
 // also returns ErrDenied if the user is not root on the host.
 func Dial(ctx context.Context, t Target, o Options) (*Host, error) {
-	p, err := resolve(ctx, t, o)
+	p, err := resolveEndpoint(ctx, t, o)
 	if err != nil {
 		return nil, err
 	}
@@ -58,14 +58,14 @@ func Dial(ctx context.Context, t Target, o Options) (*Host, error) {
 		return nil, err
 	}
 
-	h, err := p.dial(ctx, o, known, known.wanted())
+	h, err := p.dial(ctx, o, known, known.preferredAlgorithms())
 	var unknown *unknownKeyError
 	if errors.As(err, &unknown) {
 		// Keep the key in memory too, because the file of known hosts may be /dev/null.
 		if known.accepted, err = p.acceptKey(ctx, o, known, unknown.key); err != nil {
 			return nil, err
 		}
-		h, err = p.dial(ctx, o, known, known.wanted())
+		h, err = p.dial(ctx, o, known, known.preferredAlgorithms())
 	}
 	if err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ func (p endpoint) dial(ctx context.Context, o Options, known *keyring, algorithm
 	at := net.JoinHostPort(p.name, strconv.Itoa(p.port))
 	raw, patience, err := p.connect(ctx, at)
 	if err != nil {
-		return nil, noConnection(ctx, at, err)
+		return nil, connectionError(ctx, at, err)
 	}
 	limit := time.AfterFunc(patience, func() { _ = raw.Close() })
 	defer limit.Stop()
@@ -167,7 +167,7 @@ func (p endpoint) dial(ctx context.Context, o Options, known *keyring, algorithm
 	whom := p.user + "@" + p.name
 	var fault error // the library would pass on only the error's text
 	conn, chans, reqs, err := ssh.NewClientConn(raw, at, &ssh.ClientConfig{
-		User: p.user, HostKeyAlgorithms: algorithms, Auth: keys.methods(whom, ask),
+		User: p.user, HostKeyAlgorithms: algorithms, Auth: keys.authMethods(whom, ask),
 		HostKeyCallback: func(_ string, _ net.Addr, key ssh.PublicKey) error {
 			fault = known.verify(key, o.HostKey)
 			return fault
@@ -186,7 +186,7 @@ func (p endpoint) dial(ctx context.Context, o Options, known *keyring, algorithm
 	case fault != nil:
 		err = fault
 	default:
-		err = p.noHandshake(at, whom, known, keys, err)
+		err = p.handshakeError(at, whom, known, keys, err)
 	}
 	_ = raw.Close()
 	return nil, err
@@ -202,7 +202,7 @@ func (p endpoint) connect(ctx context.Context, at string) (net.Conn, time.Durati
 	return conn, handshakeTimeout, err
 }
 
-func noConnection(ctx context.Context, at string, err error) error {
+func connectionError(ctx context.Context, at string, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("ssh to %s: %w", at, ctx.Err())
 	}
@@ -232,11 +232,11 @@ func isTimeout(err error) bool {
 // keysInPVE explains why a Proxmox host may refuse all keys: root's authorized_keys is a link into /etc/pve.
 const keysInPVE = "Proxmox stores root's keys in /etc/pve, which is empty while pve-cluster is down"
 
-func (p endpoint) noHandshake(at, whom string, known *keyring, keys *loginKeys, err error) error {
+func (p endpoint) handshakeError(at, whom string, known *keyring, keys *loginKeys, err error) error {
 	switch text := err.Error(); {
 	case strings.Contains(text, "no common algorithm for host key"):
 		if len(known.known) > 0 {
-			return known.changed(nil)
+			return known.changedKeyError(nil)
 		}
 		return errdefs.Errorf(errdefs.ErrUnsupported, "ssh to %s: the host has no ed25519, ecdsa or rsa host key", at)
 	case strings.Contains(text, "unable to authenticate"), strings.Contains(text, "too many authentication failures"):
@@ -269,7 +269,7 @@ func (h *Host) checkRoot(ctx context.Context, user string) error {
 	case id == "0":
 		return nil
 	case strings.ContainsFunc(id, func(r rune) bool { return r < '0' || r > '9' }) || id == "":
-		return errdefs.Errorf(errdefs.ErrRefused, "the shell of %s on %s prints extra text (%s); its profile must print nothing without a terminal", user, h.name, tail(id))
+		return errdefs.Errorf(errdefs.ErrRefused, "the shell of %s on %s prints extra text (%s); its profile must print nothing without a terminal", user, h.name, joinLastLines(id))
 	default:
 		return errdefs.Errorf(errdefs.ErrDenied, "%s on %s is not root (uid %s), and only root can install there: root@%s", user, h.name, id, h.name)
 	}

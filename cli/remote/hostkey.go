@@ -112,9 +112,9 @@ func (dummyKey) Type() string                        { return "none" }
 func (dummyKey) Marshal() []byte                     { return []byte("none") }
 func (dummyKey) Verify([]byte, *ssh.Signature) error { return errors.New("nobody's key") }
 
-// wanted returns the algorithms to request. If keys are known, it requests only theirs: a host with several keys
+// preferredAlgorithms returns the algorithms to request. If keys are known, it requests only theirs: a host with several keys
 // might show another one, which would look like a changed key.
-func (k *keyring) wanted() []string {
+func (k *keyring) preferredAlgorithms() []string {
 	if k.accepted != nil {
 		return algorithmsOf([]string{k.accepted.Type()})
 	}
@@ -147,15 +147,15 @@ func (k *keyring) verify(key ssh.PublicKey, said string) error {
 	case errors.As(err, &told) && len(k.known) == 0:
 		return &unknownKeyError{key}
 	case err != nil:
-		return k.changed(key)
+		return k.changedKeyError(key)
 	case said != "" && said != print:
 		return errdefs.Errorf(errdefs.ErrDenied, "the host key of %s is %s (see %s:%d), which does not match --host-key %s", k.at, print, k.known[0].Filename, k.known[0].Line, said)
 	}
 	return nil
 }
 
-// changed returns the error for a changed host key. key is nil if the host no longer has a key of a known type.
-func (k *keyring) changed(key ssh.PublicKey) error {
+// changedKeyError returns the error for a changed host key. key is nil if the host no longer has a key of a known type.
+func (k *keyring) changedKeyError(key ssh.PublicKey) error {
 	known := k.known[0]
 	shown := "but the host no longer has a key of that type"
 	file := keyFileOn(known.Key.Type())

@@ -37,7 +37,7 @@ func (all *loginKeys) close() {
 	}
 }
 
-func (all *loginKeys) describe(format string, args ...any) {
+func (all *loginKeys) noteTried(format string, args ...any) {
 	all.tried = append(all.tried, fmt.Sprintf(format, args...))
 }
 
@@ -45,10 +45,10 @@ func (all *loginKeys) describe(format string, args ...any) {
 // agent's other keys. The order matters, because sshd disconnects after six attempts.
 func gatherKeys(ctx context.Context, p endpoint, ask func(string) (string, error)) (*loginKeys, error) {
 	all := &loginKeys{}
-	agentKeys := all.fromAgent(ctx, p.agent)
+	agentKeys := all.agentSigners(ctx, p.agent)
 	taken := make(map[string]bool)
 	for _, file := range p.identities {
-		signer, public, err := fromFile(file, ask)
+		signer, public, err := readPrivateKey(file, ask)
 		switch {
 		case errors.Is(err, fs.ErrNotExist) && !p.chosen:
 			continue
@@ -56,7 +56,7 @@ func gatherKeys(ctx context.Context, p endpoint, ask func(string) (string, error
 			all.close()
 			return nil, fmt.Errorf("the key %s: %w", file, err)
 		case err != nil:
-			all.describe("%s: %v", file, err)
+			all.noteTried("%s: %v", file, err)
 		}
 
 		if public != nil {
@@ -71,7 +71,7 @@ func gatherKeys(ctx context.Context, p endpoint, ask func(string) (string, error
 		}
 		if signer != nil {
 			all.signers = append(all.signers, signer)
-			all.describe("%s", file)
+			all.noteTried("%s", file)
 		}
 	}
 
@@ -84,21 +84,21 @@ func gatherKeys(ctx context.Context, p endpoint, ask func(string) (string, error
 			}
 		}
 		if more > 0 {
-			all.describe("%d from the SSH agent", more)
+			all.noteTried("%d from the SSH agent", more)
 		}
 	}
 	return all, nil
 }
 
-// fromAgent returns the SSH agent's keys, by public key.
-func (all *loginKeys) fromAgent(ctx context.Context, socket string) map[string]ssh.Signer {
+// agentSigners returns the SSH agent's keys, by public key.
+func (all *loginKeys) agentSigners(ctx context.Context, socket string) map[string]ssh.Signer {
 	if socket == "" {
 		return nil
 	}
 
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", socket)
 	if err != nil {
-		all.describe("no SSH agent responds at %s", socket)
+		all.noteTried("no SSH agent responds at %s", socket)
 		return nil
 	}
 	all.agent = conn
@@ -106,7 +106,7 @@ func (all *loginKeys) fromAgent(ctx context.Context, socket string) map[string]s
 	_ = conn.SetDeadline(time.Now().Add(agentTimeout))
 	signers, err := agent.NewClient(conn).Signers()
 	if err != nil {
-		all.describe("the SSH agent: %v", err)
+		all.noteTried("the SSH agent: %v", err)
 		return nil
 	}
 
@@ -117,13 +117,13 @@ func (all *loginKeys) fromAgent(ctx context.Context, socket string) map[string]s
 	return agentKeys
 }
 
-// fromFile reads a private key. An encrypted key is decrypted when it is used, which needs ask. Its public key may
+// readPrivateKey reads a private key. An encrypted key is decrypted when it is used, which needs ask. Its public key may
 // be in a .pub file beside it.
-func fromFile(file string, ask func(string) (string, error)) (ssh.Signer, ssh.PublicKey, error) {
+func readPrivateKey(file string, ask func(string) (string, error)) (ssh.Signer, ssh.PublicKey, error) {
 	data, err := textfile.ReadRaw(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		// Only the agent may have the private key, as with a hardware token.
-		if public := publicBeside(file); public != nil {
+		if public := readPublicKeyBeside(file); public != nil {
 			return nil, public, nil
 		}
 	}
@@ -145,7 +145,7 @@ func fromFile(file string, ask func(string) (string, error)) (ssh.Signer, ssh.Pu
 
 	public := sealed.PublicKey
 	if public == nil {
-		public = publicBeside(file)
+		public = readPublicKeyBeside(file)
 	}
 	if public == nil || ask == nil {
 		return nil, public, errors.New("cannot prompt for the passphrase without a terminal; use ssh-add")
@@ -153,7 +153,7 @@ func fromFile(file string, ask func(string) (string, error)) (ssh.Signer, ssh.Pu
 	return &sealedKey{file: file, data: data, public: public, ask: ask}, public, nil
 }
 
-func publicBeside(file string) ssh.PublicKey {
+func readPublicKeyBeside(file string) ssh.PublicKey {
 	data, err := textfile.ReadRaw(file + ".pub")
 	if err != nil {
 		return nil
@@ -208,8 +208,8 @@ func (k *sealedKey) SignWithAlgorithm(rand io.Reader, data []byte, algorithm str
 	return k.open.SignWithAlgorithm(rand, data, algorithm)
 }
 
-// methods returns the authentication methods, in order. A password comes after the keys, and only if ask is set.
-func (all *loginKeys) methods(whom string, ask func(string) (string, error)) []ssh.AuthMethod {
+// authMethods returns the authentication methods, in order. A password comes after the keys, and only if ask is set.
+func (all *loginKeys) authMethods(whom string, ask func(string) (string, error)) []ssh.AuthMethod {
 	var list []ssh.AuthMethod
 	if len(all.signers) > 0 {
 		list = append(list, ssh.PublicKeys(all.signers...))

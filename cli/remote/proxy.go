@@ -43,14 +43,14 @@ func proxyOf(s settings, file string, tokens *strings.Replacer) ([]string, error
 	return []string{cmp.Or(os.Getenv("SHELL"), "/bin/sh"), "-c", "exec " + tokens.Replace(command)}, nil
 }
 
-// proxied is a connection through a program.
-type proxied struct {
+// proxiedConn is a connection through a program.
+type proxiedConn struct {
 	net.Conn
 	program *exec.Cmd
 }
 
 // Close also signals the program, because some programs do not exit when their input ends.
-func (c *proxied) Close() error {
+func (c *proxiedConn) Close() error {
 	err := c.Conn.Close()
 	_ = c.program.Process.Signal(syscall.SIGHUP) // it may have ended
 	return err
@@ -86,5 +86,5 @@ func connectThrough(ctx context.Context, argv []string) (net.Conn, error) {
 		return nil, err
 	}
 	go func() { _ = cmd.Wait() }() // the program reports its errors on stderr
-	return &proxied{conn, cmd}, nil
+	return &proxiedConn{conn, cmd}, nil
 }

@@ -30,7 +30,7 @@ func PublicKeys(ctx context.Context) []string {
 
 	var keys publicKeys
 	dir := filepath.Join(home, ".ssh")
-	config := forEveryHost(ctx)
+	config := defaultEndpoint(ctx)
 	for _, name := range []string{"id_ed25519", "id_ecdsa", "id_rsa"} {
 		keys.addIdentity(filepath.Join(dir, name))
 	}
@@ -45,11 +45,11 @@ func PublicKeys(ctx context.Context) []string {
 	return keys
 }
 
-// forEveryHost returns the SSH configuration of a host that no section names. New guests have no address yet.
-func forEveryHost(ctx context.Context) endpoint {
+// defaultEndpoint returns the SSH configuration of a host that no section names. New guests have no address yet.
+func defaultEndpoint(ctx context.Context) endpoint {
 	ctx, cancel := context.WithTimeout(ctx, keySearchTimeout)
 	defer cancel()
-	p, err := resolve(ctx, Target{User: "guest", Address: "0.0.0.0"}, Options{}) // ssh -G might look up a name
+	p, err := resolveEndpoint(ctx, Target{User: "guest", Address: "0.0.0.0"}, Options{}) // ssh -G might look up a name
 	if err != nil {
 		return endpoint{agent: os.Getenv("SSH_AUTH_SOCK")}
 	}
@@ -71,7 +71,7 @@ func (all *publicKeys) add(key ssh.PublicKey, comment string) {
 func (all *publicKeys) addIdentity(file string) {
 	text, err := textfile.Read(strings.TrimSuffix(file, ".pub") + ".pub")
 	if err != nil {
-		if _, key, _ := fromFile(file, nil); key != nil {
+		if _, key, _ := readPrivateKey(file, nil); key != nil {
 			all.add(key, filepath.Base(file))
 		}
 	}

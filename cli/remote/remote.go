@@ -72,14 +72,14 @@ func ParseTarget(text string) (Target, error) {
 	}
 
 	// A text that begins with a hyphen is a misplaced option.
-	if t.Address == "" || strings.HasPrefix(text, "-") || strings.ContainsFunc(text, invalidInName) {
+	if t.Address == "" || strings.HasPrefix(text, "-") || strings.ContainsFunc(text, isInvalidInName) {
 		return bad()
 	}
 	return t, nil
 }
 
-// invalidInName reports whether a rune cannot occur in the name of a user or host.
-func invalidInName(r rune) bool {
+// isInvalidInName reports whether a rune cannot occur in the name of a user or host.
+func isInvalidInName(r rune) bool {
 	return r <= ' ' || r == 0x7f || strings.ContainsRune(`/\'"$;|&<>`+"`", r)
 }
 
@@ -115,26 +115,26 @@ type ExitError struct {
 
 func (e *ExitError) Error() string {
 	text := fmt.Sprintf("%s: exit %d", e.Program, e.Code)
-	if last := tail(e.Stderr); last != "" {
+	if last := joinLastLines(e.Stderr); last != "" {
 		text += ": " + last
 	}
 	return text
 }
 
-// tail joins the last non-empty lines into one. It replaces unprintable characters, so that a host cannot control
+// joinLastLines joins the last non-empty lines into one. It replaces unprintable characters, so that a host cannot control
 // the user's terminal.
-func tail(text string) string {
+func joinLastLines(text string) string {
 	var lines []string
 	for l := range strings.Lines(text) {
 		l = strings.TrimSpace(l)
 		if l != "" {
-			lines = append(lines, strings.Map(shown, l[:min(len(l), tailLineBytes)]))
+			lines = append(lines, strings.Map(printableRune, l[:min(len(l), tailLineBytes)]))
 		}
 	}
 	return strings.Join(lines[max(0, len(lines)-tailLines):], " | ")
 }
 
-func shown(r rune) rune {
+func printableRune(r rune) rune {
 	if unicode.IsPrint(r) && r != utf8.RuneError {
 		return r
 	}

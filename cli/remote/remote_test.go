@@ -46,8 +46,8 @@ func (p *person) target() Target {
 	return Target{User: "root", Address: "127.0.0.1", Port: p.host.Port()}
 }
 
-// answering sits at a terminal and says yes or no to an unknown key.
-func (p *person) answering(yes bool) {
+// answerKeyPrompt sits at a terminal and says yes or no to an unknown key.
+func (p *person) answerKeyPrompt(yes bool) {
 	p.options.Confirm = func(_ context.Context, question string) (bool, error) {
 		p.asked = append(p.asked, question)
 		return yes, nil
@@ -72,8 +72,8 @@ func (p *person) mustDial() *Host {
 	return h
 }
 
-// know writes the host's keys into known_hosts.
-func (p *person) know(keys ...ssh.PublicKey) {
+// writeKnownHosts writes the host's keys into known_hosts.
+func (p *person) writeKnownHosts(keys ...ssh.PublicKey) {
 	p.Helper()
 	var text strings.Builder
 	for _, k := range keys {
@@ -93,7 +93,7 @@ func (p *person) write(file, text string) {
 	}
 }
 
-func (p *person) known() string {
+func (p *person) readKnownHosts() string {
 	p.Helper()
 	data, err := os.ReadFile(p.options.KnownHosts[0])
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -102,9 +102,9 @@ func (p *person) known() string {
 	return string(data)
 }
 
-// refused checks that an error is of a kind and says these words, and that nobody
+// wantRefused checks that an error is of a kind and says these words, and that nobody
 // tried to log in.
-func (p *person) refused(err error, kind error, words ...string) {
+func (p *person) wantRefused(err error, kind error, words ...string) {
 	p.Helper()
 	if !errors.Is(err, kind) {
 		p.Errorf("%v, want %v", err, kind)
@@ -121,9 +121,9 @@ func (p *person) refused(err error, kind error, words ...string) {
 	}
 }
 
-func TestAnUnknownKeyIsAskedAboutOnceAndRemembered(t *testing.T) {
+func TestUnknownKeyIsAskedAboutOnceAndRemembered(t *testing.T) {
 	p := newPerson(t)
-	p.answering(true)
+	p.answerKeyPrompt(true)
 	print := ssh.FingerprintSHA256(p.host.HostKey())
 	p.write(p.options.KnownHosts[0], "no line of a key\nother.example ssh-unheard-of AAAA") // as it may be; no newline at its end
 
@@ -136,52 +136,52 @@ func TestAnUnknownKeyIsAskedAboutOnceAndRemembered(t *testing.T) {
 			t.Errorf("question = %q, want %q in it", p.asked[0], want)
 		}
 	}
-	if want := "\n" + knownhosts.Line([]string{p.host.At()}, p.host.HostKey()) + "\n"; !strings.HasSuffix(p.known(), want) {
-		t.Errorf("known_hosts = %q, want the suffix %q", p.known(), want)
+	if want := "\n" + knownhosts.Line([]string{p.host.At()}, p.host.HostKey()) + "\n"; !strings.HasSuffix(p.readKnownHosts(), want) {
+		t.Errorf("known_hosts = %q, want the suffix %q", p.readKnownHosts(), want)
 	}
 
 	p.options.Confirm = nil
 	p.mustDial()
 }
 
-func TestAnUnknownKeyIsRefusedWithoutATerminalOrAYes(t *testing.T) {
+func TestUnknownKeyIsRefusedWithoutATerminalOrAYes(t *testing.T) {
 	p := newPerson(t)
 	_, err := p.dial()
-	p.refused(err, errdefs.ErrDenied, "unknown host key", "without a terminal", "--host-key "+ssh.FingerprintSHA256(p.host.HostKey()), "ssh_host_ed25519_key.pub")
+	p.wantRefused(err, errdefs.ErrDenied, "unknown host key", "without a terminal", "--host-key "+ssh.FingerprintSHA256(p.host.HostKey()), "ssh_host_ed25519_key.pub")
 
-	p.answering(false)
+	p.answerKeyPrompt(false)
 	_, err = p.dial()
-	p.refused(err, errdefs.ErrDenied, "did not accept")
-	if p.known() != "" {
-		t.Errorf("known_hosts = %q, want it empty", p.known())
+	p.wantRefused(err, errdefs.ErrDenied, "did not accept")
+	if p.readKnownHosts() != "" {
+		t.Errorf("known_hosts = %q, want it empty", p.readKnownHosts())
 	}
 }
 
-func TestAFingerprintThatIsGivenAcceptsThatKeyOnly(t *testing.T) {
+func TestGivenFingerprintAcceptsOnlyThatKey(t *testing.T) {
 	ed := sshtest.NewKey(t)
 	rsa := sshtest.NewRSAKey(t)
 	other := ssh.FingerprintSHA256(sshtest.NewKey(t).PublicKey())
 	p := newPerson(t, ed, rsa)
-	p.answering(true) // --host-key is the stricter word
+	p.answerKeyPrompt(true) // --host-key is the stricter word
 
 	p.options.HostKey = other
 	_, err := p.dial()
-	p.refused(err, errdefs.ErrDenied, "does not match --host-key "+other)
+	p.wantRefused(err, errdefs.ErrDenied, "does not match --host-key "+other)
 	p.options.HostKey = "MD5:00"
 	_, err = p.dial()
-	p.refused(err, errdefs.ErrInvalid)
+	p.wantRefused(err, errdefs.ErrInvalid)
 	if len(p.asked) > 0 {
 		t.Errorf("questions = %q, want none", p.asked)
 	}
-	if got := p.known(); got != "" {
+	if got := p.readKnownHosts(); got != "" {
 		t.Errorf("known hosts = %q, want none", got)
 	}
 
 	// Any of the host's own will do; ssh would show the other one first.
 	p.options.HostKey = ssh.FingerprintSHA256(rsa.PublicKey())
 	p.mustDial()
-	if !strings.Contains(p.known(), "ssh-rsa") {
-		t.Errorf("known_hosts = %q, want the RSA key", p.known())
+	if !strings.Contains(p.readKnownHosts(), "ssh-rsa") {
+		t.Errorf("known_hosts = %q, want the RSA key", p.readKnownHosts())
 	}
 
 	// Of a known host it must be that of the known key.
@@ -190,36 +190,36 @@ func TestAFingerprintThatIsGivenAcceptsThatKeyOnly(t *testing.T) {
 	p.host.Unlock()
 	p.options.HostKey = other
 	_, err = p.dial()
-	p.refused(err, errdefs.ErrDenied, "does not match --host-key")
+	p.wantRefused(err, errdefs.ErrDenied, "does not match --host-key")
 }
 
 func TestDialAlwaysRefusesAChangedHostKey(t *testing.T) {
 	for _, was := range []ssh.PublicKey{sshtest.NewKey(t).PublicKey(), sshtest.NewRSAKey(t).PublicKey()} {
 		t.Run(was.Type(), func(t *testing.T) {
 			p := newPerson(t)
-			p.answering(true)
-			p.know(was)
+			p.answerKeyPrompt(true)
+			p.writeKnownHosts(was)
 			p.options.HostKey = ssh.FingerprintSHA256(p.host.HostKey())
-			before := p.known()
+			before := p.readKnownHosts()
 
 			_, err := p.dial()
-			p.refused(err, errdefs.ErrDenied, "CHANGED", "known_hosts:1", ssh.FingerprintSHA256(was), "ssh-keygen -lf /etc/ssh/ssh_host_",
+			p.wantRefused(err, errdefs.ErrDenied, "CHANGED", "known_hosts:1", ssh.FingerprintSHA256(was), "ssh-keygen -lf /etc/ssh/ssh_host_",
 				fmt.Sprintf("ssh-keygen -f %s -R '[127.0.0.1]:%d'", p.options.KnownHosts[0], p.host.Port()))
 			if len(p.asked) > 0 {
 				t.Errorf("questions = %q, want none", p.asked)
 			}
-			if got := p.known(); got != before {
+			if got := p.readKnownHosts(); got != before {
 				t.Errorf("known hosts = %v, want %v", got, before)
 			}
 		})
 	}
 }
 
-func TestAHostWithSeveralKeysIsKnownByAnyOfThem(t *testing.T) {
+func TestHostWithSeveralKeysIsKnownByAnyOfThem(t *testing.T) {
 	ed := sshtest.NewKey(t)
 	rsa := sshtest.NewRSAKey(t)
 	p := newPerson(t, ed, rsa)
-	p.know(rsa.PublicKey())
+	p.writeKnownHosts(rsa.PublicKey())
 	p.mustDial()
 	// A line with its name hashed, and one that says it is revoked.
 	p.write(p.options.KnownHosts[0], knownhosts.HashHostname(knownhosts.Normalize(p.host.At()))+" "+string(ssh.MarshalAuthorizedKey(ed.PublicKey())))
@@ -229,12 +229,12 @@ func TestAHostWithSeveralKeysIsKnownByAnyOfThem(t *testing.T) {
 	p.host.Unlock()
 	p.write(p.options.KnownHosts[0], "@revoked * "+string(ssh.MarshalAuthorizedKey(ed.PublicKey())))
 	_, err := p.dial()
-	p.refused(err, errdefs.ErrDenied, "revoked")
+	p.wantRefused(err, errdefs.ErrDenied, "revoked")
 }
 
 func TestDialRequiresRoot(t *testing.T) {
 	p := newPerson(t)
-	p.know(p.host.HostKey())
+	p.writeKnownHosts(p.host.HostKey())
 	p.host.UID = "1000"
 	_, err := p.dial()
 	expect.Error(t, err, errdefs.ErrDenied, "is not root (uid 1000)")
@@ -248,7 +248,7 @@ func TestDialRequiresRoot(t *testing.T) {
 
 func TestWhoIsLetIn(t *testing.T) {
 	p := newPerson(t)
-	p.know(p.host.HostKey())
+	p.writeKnownHosts(p.host.HostKey())
 	good := p.options.Identity
 	var secrets []string
 	answer := func(texts ...string) {
@@ -345,11 +345,11 @@ func TestWhoIsLetIn(t *testing.T) {
 	})
 }
 
-func TestTheSSHConfigurationSaysWhereAHostIs(t *testing.T) {
+func TestSSHConfigurationSaysWhereAHostIs(t *testing.T) {
 	p := newPerson(t)
 	known := filepath.Join(p.home, "known")
 	p.options.KnownHosts = []string{known}
-	p.know(p.host.HostKey())
+	p.writeKnownHosts(p.host.HostKey())
 	config := fmt.Sprintf("Host pve1\n  HostName 127.0.0.1\n  Port %d\n  User toor\n  UserKnownHostsFile %s\n  IdentityFile %s\n", p.host.Port(), known, p.options.Identity)
 	p.options = Options{}
 	p.write(filepath.Join(p.home, ".ssh", "config"), config)
@@ -397,9 +397,9 @@ func TestTargets(t *testing.T) {
 	}
 }
 
-func TestAProgramGetsItsArgumentsAsTheyAre(t *testing.T) {
+func TestProgramGetsItsArgumentsUnchanged(t *testing.T) {
 	p := newPerson(t)
-	p.know(p.host.HostKey())
+	p.writeKnownHosts(p.host.HostKey())
 	var got []string
 	p.host.Run = func(c remotetest.Command) int {
 		got = c.Argv
@@ -441,7 +441,7 @@ func TestAProgramGetsItsArgumentsAsTheyAre(t *testing.T) {
 
 func TestRunEndsWithItsContext(t *testing.T) {
 	p := newPerson(t)
-	p.know(p.host.HostKey())
+	p.writeKnownHosts(p.host.HostKey())
 	begun := make(chan struct{})
 	over := make(chan struct{})
 	t.Cleanup(func() { close(over) })
@@ -455,8 +455,8 @@ func TestRunEndsWithItsContext(t *testing.T) {
 	expect.Error(t, err, context.Canceled)
 }
 
-// really plays programs by running them here.
-func really(c remotetest.Command) int {
+// runLocally plays programs by running them here.
+func runLocally(c remotetest.Command) int {
 	cmd := exec.Command(c.Argv[0], c.Argv[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Stdin, c.Stdout, c.Stderr
 	err := cmd.Run()
@@ -467,10 +467,10 @@ func really(c remotetest.Command) int {
 	return 0
 }
 
-func TestAFileIsPutWholeOrNotAtAll(t *testing.T) {
+func TestFileUploadIsAtomic(t *testing.T) {
 	p := newPerson(t)
-	p.know(p.host.HostKey())
-	p.host.Run = really
+	p.writeKnownHosts(p.host.HostKey())
+	p.host.Run = runLocally
 	dir := t.TempDir()
 	file := filepath.Join(dir, "it's a file")
 	put := func(text string, size int64) error {
@@ -509,7 +509,7 @@ func TestAFileIsPutWholeOrNotAtAll(t *testing.T) {
 	half := bytes.Repeat([]byte("x"), 1<<20)
 	ended := make(chan struct{})
 	p.host.Lock()
-	p.host.Run = func(c remotetest.Command) int { defer close(ended); return really(c) }
+	p.host.Run = func(c remotetest.Command) int { defer close(ended); return runLocally(c) }
 	p.host.Unlock()
 	broken := io.MultiReader(bytes.NewReader(half), readFunc(func([]byte) (int, error) { p.host.Cut(); return 0, io.ErrUnexpectedEOF }))
 	if err := h.Put(t.Context(), file, 0o640, broken, 2<<20); err == nil {
@@ -519,7 +519,7 @@ func TestAFileIsPutWholeOrNotAtAll(t *testing.T) {
 	whole("first")
 
 	p.host.Lock()
-	p.host.Run = really
+	p.host.Run = runLocally
 	p.host.Unlock()
 	if err := put("second", 6); err != nil {
 		t.Fatal(err)

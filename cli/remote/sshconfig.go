@@ -80,7 +80,7 @@ func readSettings(ctx context.Context, t Target, file, home string) (settings, e
 		return nil, fmt.Errorf("read the SSH configuration with ssh -G %s: %w", t.Address, ctx.Err())
 	}
 	if err != nil {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "ssh cannot read its configuration: %s\n  correct it, name another file with --ssh-config FILE, or ignore it with --ssh-config %s", cmp.Or(tail(said.String()), err.Error()), NoConfig)
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "ssh cannot read its configuration: %s\n  correct it, name another file with --ssh-config FILE, or ignore it with --ssh-config %s", cmp.Or(joinLastLines(said.String()), err.Error()), NoConfig)
 	}
 
 	s := make(settings)
@@ -105,8 +105,8 @@ func configFile(file, home, databaseHome string) (name string, read bool) {
 	return "", true
 }
 
-// resolve returns the endpoint of a target. The user's options override the SSH configuration.
-func resolve(ctx context.Context, t Target, o Options) (endpoint, error) {
+// resolveEndpoint returns the endpoint of a target. The user's options override the SSH configuration.
+func resolveEndpoint(ctx context.Context, t Target, o Options) (endpoint, error) {
 	home, err := os.UserHomeDir()
 	if err != nil {
 		return endpoint{}, err
@@ -144,7 +144,7 @@ func resolve(ctx context.Context, t Target, o Options) (endpoint, error) {
 	p.known = strings.ToLower(cmp.Or(s.get("hostkeyalias"), p.name))
 	p.hash = strings.EqualFold(s.get("hashknownhosts"), "yes")
 
-	tokens := p.tokens(home, me)
+	tokens := p.tokenReplacer(home, me)
 	path := func(text string) string {
 		text = os.Expand(tokens.Replace(strings.Trim(text, `"`)), os.Getenv)
 		if rest, ok := strings.CutPrefix(text, "~/"); ok {
@@ -203,8 +203,8 @@ func resolve(ctx context.Context, t Target, o Options) (endpoint, error) {
 	return p, nil
 }
 
-// tokens returns a replacer for the % tokens of ssh_config(5) that ssh -G does not expand.
-func (p endpoint) tokens(home string, me *user.User) *strings.Replacer {
+// tokenReplacer returns a replacer for the % tokens of ssh_config(5) that ssh -G does not expand.
+func (p endpoint) tokenReplacer(home string, me *user.User) *strings.Replacer {
 	here, _ := os.Hostname() // without the name, a file with this token is not found, which is reported
 	short, _, _ := strings.Cut(here, ".")
 	return strings.NewReplacer("%%", "%", "%d", home, "%h", p.name, "%i", me.Uid, "%k", p.known, "%L", short, "%l", here,

@@ -113,7 +113,7 @@ func TestSSHConfigurationsOfOrdinaryWorkstations(t *testing.T) {
 				host = "pve1"
 			}
 			// Without a user: the configuration's own, or root, also for who is not root here.
-			got, err := resolve(t.Context(), Target{Address: host}, Options{Config: filepath.Join("testdata", "ssh_config", tc.file)})
+			got, err := resolveEndpoint(t.Context(), Target{Address: host}, Options{Config: filepath.Join("testdata", "ssh_config", tc.file)})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -139,7 +139,7 @@ func TestSSHConfigurationsOfOrdinaryWorkstations(t *testing.T) {
 	}
 }
 
-func TestAnSSHConfigurationThatSSHRefuses(t *testing.T) {
+func TestSSHConfigurationThatSSHRefuses(t *testing.T) {
 	needsSSH(t)
 	p := newPerson(t)
 	p.options.Config = filepath.Join(p.home, "config")
@@ -152,13 +152,13 @@ func TestAnSSHConfigurationThatSSHRefuses(t *testing.T) {
 	expect.Error(t, err, errdefs.ErrUnsupported, "ProxyUseFdpass")
 }
 
-func TestTheConfigurationIsReadWhereSSHIsNotInstalled(t *testing.T) {
+func TestConfigurationIsReadWhereSSHIsNotInstalled(t *testing.T) {
 	p := newPerson(t)
 	t.Setenv("PATH", p.home)
 	own := filepath.Join(p.home, ".ssh", "config")
 	for _, file := range []string{"", own} {
 		p.write(own, "Host pve\n  HostName %h.example.org\n  Port 2222\n  IdentityFile ~/.ssh/hosts\nHost *\n  Port 1\n")
-		got, err := resolve(t.Context(), Target{Address: "pve"}, Options{Config: file})
+		got, err := resolveEndpoint(t.Context(), Target{Address: "pve"}, Options{Config: file})
 		if err != nil {
 			t.Fatalf("resolve with the file %q: %v", file, err)
 		}
@@ -173,7 +173,7 @@ func TestTheConfigurationIsReadWhereSSHIsNotInstalled(t *testing.T) {
 		}
 
 		p.write(own, "Match exec true\n  Port 1\n")
-		_, err = resolve(t.Context(), Target{Address: "pve"}, Options{Config: file})
+		_, err = resolveEndpoint(t.Context(), Target{Address: "pve"}, Options{Config: file})
 		expect.Error(t, err, errdefs.ErrUnsupported, "ssh is not installed here")
 	}
 }
@@ -194,10 +194,10 @@ func TestHelperProxy(*testing.T) {
 	os.Exit(0)
 }
 
-func TestAHostIsReachedThroughAProxyCommand(t *testing.T) {
+func TestHostIsReachedThroughAProxyCommand(t *testing.T) {
 	needsSSH(t)
 	p := newPerson(t)
-	p.answering(true)
+	p.answerKeyPrompt(true)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -231,7 +231,7 @@ func TestAHostIsReachedThroughAProxyCommand(t *testing.T) {
 	expect.Error(t, err, errdefs.ErrUnavailable, "did not connect\n  to test the connection: ssh root@pve1")
 }
 
-func TestAPortThatIsNotSSHs(t *testing.T) {
+func TestPortWithoutAnSSHServer(t *testing.T) {
 	p := newPerson(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -248,5 +248,5 @@ func TestAPortThatIsNotSSHs(t *testing.T) {
 		}
 	}()
 	_, err = Dial(t.Context(), Target{Address: "127.0.0.1", Port: l.Addr().(*net.TCPAddr).Port}, p.options)
-	p.refused(err, errdefs.ErrUnavailable, "closed the connection immediately", "check the SSH port")
+	p.wantRefused(err, errdefs.ErrUnavailable, "closed the connection immediately", "check the SSH port")
 }

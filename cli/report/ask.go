@@ -34,8 +34,8 @@ type answers struct {
 	runsErr    error
 }
 
-// ask collects the answers that the controller gives.
-func ask(ctx context.Context, env *command.Env) (a answers) {
+// collectAnswers collects the answers that the controller gives.
+func collectAnswers(ctx context.Context, env *command.Env) (a answers) {
 	if _, _, a.statusErr = env.Credentials(); a.statusErr != nil {
 		return a
 	}

@@ -130,16 +130,16 @@ func (c *content) addHost(h *homelabv1.HostStatus) {
 	seen := h.GetObservation()
 	c.hosts = append(c.hosts, host{name, hosts.State(h), h.GetVersion(), seen.GetPveVersion(), seen.GetK3SCache().GetArch(), len(seen.GetPveNodes())})
 	for _, s := range seen.GetStorages() {
-		c.storages = append(c.storages, storage{name, s.GetName(), s.GetType(), word(s.GetProvisioning(), "PROVISIONING_"), s.GetShared(), fact.IsYes(s.GetActive())})
+		c.storages = append(c.storages, storage{name, s.GetName(), s.GetType(), enumWord(s.GetProvisioning(), "PROVISIONING_"), s.GetShared(), fact.IsYes(s.GetActive())})
 	}
 	for _, b := range seen.GetBridges() {
-		c.bridges = append(c.bridges, bridge{name, b.GetName(), word(b.GetKind(), "BRIDGE_KIND_"), fact.IsYes(b.GetVlanAware()), b.GetMtu()})
+		c.bridges = append(c.bridges, bridge{name, b.GetName(), enumWord(b.GetKind(), "BRIDGE_KIND_"), fact.IsYes(b.GetVlanAware()), b.GetMtu()})
 	}
 }
 
 func guestOf(g *controllerv1.GuestStatus, v vocabulary) guest {
 	out := guest{
-		name: g.GetName(), host: g.GetHost(), role: word(g.GetRole(), "ROLE_"), health: word(g.GetHealth(), "HEALTH_"),
+		name: g.GetName(), host: g.GetHost(), role: enumWord(g.GetRole(), "ROLE_"), health: enumWord(g.GetHealth(), "HEALTH_"),
 		storage: g.GetHardware().GetSystemDisk().GetStorage(), k3s: v.filter(g.GetLook().GetK3S().GetVersion()),
 	}
 	if disk := g.GetLook().GetK3S().GetEtcdDisk(); disk != nil {
@@ -187,8 +187,8 @@ func runOf(r *controllerv1.RunRecord, events []*homelabv1.Event, v vocabulary) *
 	return run
 }
 
-// word returns the word for a value of an enum, or "" if it is not set.
-func word(value fmt.Stringer, prefix string) string {
+// enumWord returns the word for a value of an enum, or "" if it is not set.
+func enumWord(value fmt.Stringer, prefix string) string {
 	if w := human.Word(value, prefix); w != "unspecified" {
 		return w
 	}

@@ -30,7 +30,7 @@ func CheckPath(file string) error {
 		err = checkFolder(filepath.Dir(target))
 	}
 	if err != nil {
-		return unwritable(file, err)
+		return unwritableError(file, err)
 	}
 	return nil
 }
@@ -66,8 +66,8 @@ func checkFolder(dir string) error {
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
-// unwritable names the user's file in place of a temporary one.
-func unwritable(file string, err error) error {
+// unwritableError names the user's file in place of a temporary one.
+func unwritableError(file string, err error) error {
 	var inPath *fs.PathError
 	if errors.As(err, &inPath) {
 		err = inPath.Err

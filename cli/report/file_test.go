@@ -9,7 +9,7 @@ import (
 
 func TestOnlyAnEarlierReportIsReplaced(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for name, text := range map[string]string{"earlier.md": markdown(content{}), "empty": "", "homelab.yaml": "name: home\n"} {
+	for name, text := range map[string]string{"earlier.md": renderMarkdown(content{}), "empty": "", "homelab.yaml": "name: home\n"} {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -17,117 +17,117 @@ const signature = "<!-- a report of hlctl -->\n"
 const preface = `This report contains versions, storage and network types, and the names of Specs, hosts, storages, bridges and guests.
 Messages are cut to their first line, and keep only homelab's own words, these names and short numbers. ` + omitted + ` stands for the rest.`
 
-// markdown renders a report.
-func markdown(c content) string {
+// renderMarkdown renders a report.
+func renderMarkdown(c content) string {
 	p := &page{}
-	fmt.Fprintf(p, "%s# homelab report\n\nWritten at %s.\n%s\n", signature, stamp(c.at), preface)
-	p.table("Versions", "program", "version")
-	p.row("hlctl", c.hlctl+" on "+c.platform)
-	p.row("controller", cmp.Or(c.controller, "unknown"))
+	fmt.Fprintf(p, "%s# homelab report\n\nWritten at %s.\n%s\n", signature, formatTime(c.at), preface)
+	p.startTable("Versions", "program", "version")
+	p.writeRow("hlctl", c.hlctl+" on "+c.platform)
+	p.writeRow("controller", cmp.Or(c.controller, "unknown"))
 
 	if len(c.rows) > 0 {
-		p.table("Self-test", "test", "result", "took", "remark")
+		p.startTable("Self-test", "test", "result", "took", "remark")
 	}
 	for _, r := range c.rows {
-		p.row(r.name, r.state, r.took, r.text)
+		p.writeRow(r.name, r.state, r.took, r.text)
 	}
 
 	if c.noFleet != "" {
-		p.section("Fleet status unavailable", string(c.noFleet))
+		p.writeSection("Fleet status unavailable", string(c.noFleet))
 	} else {
-		p.problems(c.problems)
+		p.writeProblems(c.problems)
 	}
 	if c.controller != "" {
-		p.run(c.run, c.noRun)
+		p.writeFailedRun(c.run, c.noRun)
 	}
-	p.inventory(c)
+	p.writeInventory(c)
 	return p.String()
 }
 
 // page is Markdown. Its methods pass each value through literal.
 type page struct{ strings.Builder }
 
-func (p *page) problems(list []finding) {
+func (p *page) writeProblems(list []finding) {
 	if len(list) == 0 {
-		p.section("Problems", "None")
+		p.writeSection("Problems", "None")
 		return
 	}
-	p.table("Problems", "kind", "severity", "since", "message")
+	p.startTable("Problems", "kind", "severity", "since", "message")
 	for _, f := range list {
-		p.row(f.kind, f.severity, f.since, f.text)
+		p.writeRow(f.kind, f.severity, f.since, f.text)
 	}
 }
 
-func (p *page) run(r *failedRun, incomplete filtered) {
+func (p *page) writeFailedRun(r *failedRun, incomplete filtered) {
 	const title = "The last failed run"
 	if r == nil {
-		p.section(title, cmp.Or(string(incomplete), fmt.Sprintf("None among the latest %d", searchedRuns)))
+		p.writeSection(title, cmp.Or(string(incomplete), fmt.Sprintf("None among the latest %d", searchedRuns)))
 		return
 	}
-	p.table(title, "run", "command", "state", "started", "took", "steps done", "failed", "skipped", "refused")
-	p.row(r.number, r.what, r.state, r.started, r.took, r.done, r.failed, r.skipped, r.refused)
-	p.header("event", "guest", "took", "message")
+	p.startTable(title, "run", "command", "state", "started", "took", "steps done", "failed", "skipped", "refused")
+	p.writeRow(r.number, r.what, r.state, r.started, r.took, r.done, r.failed, r.skipped, r.refused)
+	p.writeHeader("event", "guest", "took", "message")
 	for _, e := range r.events {
-		p.row(e.kind, e.guest, e.took, e.text)
+		p.writeRow(e.kind, e.guest, e.took, e.text)
 	}
 	if incomplete != "" {
-		fmt.Fprintf(p, "\n%s.\n", literal(string(incomplete)))
+		fmt.Fprintf(p, "\n%s.\n", escapeMarkdown(string(incomplete)))
 	}
 }
 
-func (p *page) inventory(c content) {
+func (p *page) writeInventory(c content) {
 	if len(c.hosts) == 0 {
 		return
 	}
 
-	p.table("Hosts", "host", "state", "agent", "Proxmox VE", "architecture", "hosts in PVE cluster")
+	p.startTable("Hosts", "host", "state", "agent", "Proxmox VE", "architecture", "hosts in PVE cluster")
 	for _, h := range c.hosts {
-		p.row(h.name, h.state, h.agent, h.proxmox, h.arch, h.clusterNodes)
+		p.writeRow(h.name, h.state, h.agent, h.proxmox, h.arch, h.clusterNodes)
 	}
 
-	p.table("Storages", "host", "storage", "type", "provisioning", "shared", "active")
+	p.startTable("Storages", "host", "storage", "type", "provisioning", "shared", "active")
 	for _, s := range c.storages {
-		p.row(s.host, s.name, s.kind, s.provisioning, s.shared, s.active)
+		p.writeRow(s.host, s.name, s.kind, s.provisioning, s.shared, s.active)
 	}
 
-	p.table("Bridges", "host", "bridge", "type", "VLAN-aware", "MTU")
+	p.startTable("Bridges", "host", "bridge", "type", "VLAN-aware", "MTU")
 	for _, b := range c.bridges {
-		p.row(b.host, b.name, b.kind, b.vlanAware, b.mtu)
+		p.writeRow(b.host, b.name, b.kind, b.vlanAware, b.mtu)
 	}
 
 	if len(c.guests) > 0 {
-		p.table("Guests", "guest", "host", "role", "k3s", "health", "system disk on", "etcd's fsync", "networks")
+		p.startTable("Guests", "guest", "host", "role", "k3s", "health", "system disk on", "etcd's fsync", "networks")
 	}
 	for _, g := range c.guests {
-		p.row(g.name, g.host, g.role, g.k3s, g.health, g.storage, g.fsync, strings.Join(g.networks, ", "))
+		p.writeRow(g.name, g.host, g.role, g.k3s, g.health, g.storage, g.fsync, strings.Join(g.networks, ", "))
 	}
 }
 
-func (p *page) section(title, sentence string) {
-	fmt.Fprintf(p, "\n## %s\n\n%s.\n", title, literal(sentence))
+func (p *page) writeSection(title, sentence string) {
+	fmt.Fprintf(p, "\n## %s\n\n%s.\n", title, escapeMarkdown(sentence))
 }
 
-func (p *page) table(title string, columns ...string) {
+func (p *page) startTable(title string, columns ...string) {
 	fmt.Fprintf(p, "\n## %s\n", title)
-	p.header(columns...)
+	p.writeHeader(columns...)
 }
 
-func (p *page) header(columns ...string) {
+func (p *page) writeHeader(columns ...string) {
 	fmt.Fprintf(p, "\n| %s |\n|%s\n", strings.Join(columns, " | "), strings.Repeat("---|", len(columns)))
 }
 
-func (p *page) row(values ...any) {
+func (p *page) writeRow(values ...any) {
 	for _, v := range values {
-		fmt.Fprintf(p, "| %s ", literal(cell(v)))
+		fmt.Fprintf(p, "| %s ", escapeMarkdown(cellText(v)))
 	}
 	p.WriteString("|\n")
 }
 
-// cell words a value. A time or a duration that is zero is unknown, and so empty.
-func cell(value any) string {
+// cellText words a value. A time or a duration that is zero is unknown, and so empty.
+func cellText(value any) string {
 	switch v := value.(type) {
 	case time.Time:
-		return stamp(v)
+		return formatTime(v)
 	case time.Duration:
 		if v == 0 {
 			return ""
@@ -142,7 +142,7 @@ func cell(value any) string {
 	return fmt.Sprint(value)
 }
 
-func stamp(t time.Time) string {
+func formatTime(t time.Time) string {
 	if t.IsZero() {
 		return ""
 	}
@@ -152,9 +152,9 @@ func stamp(t time.Time) string {
 // active matches what Markdown, HTML or GitHub may give a meaning inside a line: any but a few characters, and bare links.
 var active = regexp.MustCompile(`(?i)[^a-z0-9 .,:;'()/+%…-]|://|www\.`)
 
-// literal returns Markdown that shows a text as it is, in one line. It uses a code span, because GitHub finds links and
+// escapeMarkdown returns Markdown that shows a text as it is, in one line. It uses a code span, because GitHub finds links and
 // mentions also behind backslashes. The two characters that could end the span or its cell are replaced.
-func literal(text string) string {
+func escapeMarkdown(text string) string {
 	text = strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
 			return ' '

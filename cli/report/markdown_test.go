@@ -21,20 +21,20 @@ func TestMarkupStaysText(t *testing.T) {
 		"WWW.example.org":           "`WWW.example.org`",
 		"a` | <b>\n# title\r\x1b[m": "`a' ¦ <b> # title  [m`",
 	} {
-		if got := literal(text); got != want {
+		if got := escapeMarkdown(text); got != want {
 			t.Errorf("%q\n got %q\nwant %q", text, got, want)
 		}
 	}
 }
 
-func TestAGuestCannotWriteMarkupIntoAReport(t *testing.T) {
+func TestGuestCannotWriteMarkupIntoAReport(t *testing.T) {
 	const said = "no | <script>x</script> ![a](http://example.org/a)x **b** `c\n# title"
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	f := problemtest.Healthy(now)
 	f.Signal(1, "cloud-init-failed", said)
 	f.Guest(1).Look.K3S.Version = said
 
-	got := markdown(contentOf(answers{
+	got := renderMarkdown(contentOf(answers{
 		configured: true, version: f.Status.GetVersion(), status: f.Status, failed: &controllerv1.RunRecord{Run: 7, State: "failed", What: said},
 		events: []*homelabv1.Event{{Kind: homelabv1.EventKind_EVENT_KIND_STEP_FAILED, Text: said}},
 	}, []Row{{Name: "new node", State: "failed", Took: 3 * time.Second, Text: said}}, now))

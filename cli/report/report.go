@@ -26,12 +26,12 @@ type Row struct {
 // Write asks a controller for the state of the fleet, writes the report, and says so on stderr. If no controller
 // answers, the report says that, and Write succeeds. rows may be nil.
 func Write(ctx context.Context, env *command.Env, file string, rows []Row) error {
-	text := markdown(contentOf(ask(ctx, env), rows, env.Now()))
+	text := renderMarkdown(contentOf(collectAnswers(ctx, env), rows, env.Now()))
 	if err := CheckPath(file); err != nil {
 		return err
 	}
 	if err := durable.Rewrite(file, []byte(text)); err != nil {
-		return unwritable(file, err)
+		return unwritableError(file, err)
 	}
 	fmt.Fprintf(env.ErrOut, "Wrote the report to %s. Nothing was uploaded.\n", file)
 	return nil

@@ -10,7 +10,7 @@ import (
 )
 
 // ownWords has the words of homelab's messages and of the system's errors, sorted. A word that it lacks is only left
-// out of reports. go test ./cli/report -run TheWords -update writes it.
+// out of reports. go test ./cli/report -run Vocabulary -update writes it.
 //
 //go:embed words.txt
 var ownWords string

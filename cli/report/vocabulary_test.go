@@ -2,7 +2,7 @@ package report
 
 import "testing"
 
-func TestAMessageKeepsOnlyKnownWords(t *testing.T) {
+func TestMessageKeepsOnlyKnownWords(t *testing.T) {
 	v := newVocabulary([]string{"k3s-1", "pve1", "tank"})
 	for message, want := range map[string]filtered{
 		"": "",

@@ -26,7 +26,7 @@ const libraryErrors = `dial tcp udp lookup i/o timeout context deadline exceeded
 var plainWord = regexp.MustCompile(`^(--|/)?[A-Za-z][A-Za-z0-9'./-]*$`)
 
 // Not every new message must rewrite the list, since a missing word does no harm.
-func TestTheWordsAreThoseOfTheMessages(t *testing.T) {
+func TestVocabularyMatchesTheMessages(t *testing.T) {
 	texts := []string{libraryErrors}
 	for errno := syscall.EPERM; errno <= syscall.EDQUOT; errno++ {
 		texts = append(texts, errno.Error())
@@ -53,7 +53,7 @@ func TestTheWordsAreThoseOfTheMessages(t *testing.T) {
 		return
 	}
 	if missing := slices.DeleteFunc(slices.Clone(words), newVocabulary(nil).allows); len(missing) > len(words)/50 {
-		t.Errorf("reports leave out %q; to add them: go test ./cli/report -run TheWords -update", missing)
+		t.Errorf("reports leave out %q; to add them: go test ./cli/report -run Vocabulary -update", missing)
 	}
 }
 

@@ -28,8 +28,8 @@ import (
 const (
 	// poll is the pause between two probes of a slow operation.
 	poll = 500 * time.Millisecond
-	// busyLimit is how long a call waits for somebody else's run.
-	busyLimit = 20 * time.Minute
+	// busyTimeout is how long a call waits for somebody else's run.
+	busyTimeout = 20 * time.Minute
 	// mostPlans is how often a plan may change before its run.
 	mostPlans = 5
 )
@@ -48,10 +48,10 @@ type outcome struct {
 	touched  map[string]bool // the guests that got a mutating call
 }
 
-// own returns a context whose calls are about the temporary Spec.
-func own(ctx context.Context) context.Context { return rpc.WithSpec(ctx, spec.SelftestName) }
+// withTestSpec returns a context whose calls are about the temporary Spec.
+func withTestSpec(ctx context.Context) context.Context { return rpc.WithSpec(ctx, spec.SelftestName) }
 
-func (q request) message(sshKeys []string) (m *controllerv1.PlanRequest, err error) {
+func (q request) planRequest(sshKeys []string) (m *controllerv1.PlanRequest, err error) {
 	m = &controllerv1.PlanRequest{Operation: q.op, AllParts: true, SshKeys: sshKeys}
 	if q.spec != nil {
 		m.SpecName = spec.SelftestName
@@ -61,22 +61,22 @@ func (q request) message(sshKeys []string) (m *controllerv1.PlanRequest, err err
 }
 
 func (t *Test) plan(ctx context.Context, q request) (*controllerv1.PlanResponse, error) {
-	m, err := q.message(t.SSHKeys)
+	m, err := q.planRequest(t.SSHKeys)
 	if err != nil {
 		return nil, err
 	}
-	return client.Ask(own(ctx), t.Controller.Plan, m)
+	return client.Ask(withTestSpec(ctx), t.Controller.Plan, m)
 }
 
-// obstacles returns the notes of a plan that say what it does not do.
-func obstacles(p *homelabv1.Plan) []*homelabv1.Note {
+// blockingNotes returns the notes of a plan that say what it does not do.
+func blockingNotes(p *homelabv1.Plan) []*homelabv1.Note {
 	return slices.DeleteFunc(slices.Concat(p.GetNotes(), p.GetNext().GetPreview().GetNotes()), func(n *homelabv1.Note) bool {
 		return n.GetKind() != homelabv1.NoteKind_NOTE_KIND_REFUSED && n.GetKind() != homelabv1.NoteKind_NOTE_KIND_SKIPPED
 	})
 }
 
-// about returns the first line of a message, with the name of its guest.
-func about(guest string, m remediation.Message) string {
+// guestMessage returns the first line of a message, with the name of its guest.
+func guestMessage(guest string, m remediation.Message) string {
 	line := headline(remediation.TextIn(m))
 	if strings.Contains(line, guest) {
 		return line
@@ -84,8 +84,8 @@ func about(guest string, m remediation.Message) string {
 	return guest + ": " + line
 }
 
-// confirm returns the names whose destruction a plan needs. It refuses a plan with a step for a guest of the user.
-func confirm(p *homelabv1.Plan) ([]string, error) {
+// namesToConfirm returns the names whose destruction a plan needs. It refuses a plan with a step for a guest of the user.
+func namesToConfirm(p *homelabv1.Plan) ([]string, error) {
 	next := p.GetNext().GetPreview()
 	names := slices.Concat(p.GetByName(), next.GetByName())
 	all := slices.Clone(names)
@@ -94,34 +94,34 @@ func confirm(p *homelabv1.Plan) ([]string, error) {
 	}
 	for _, name := range all {
 		if name != "" && name != spec.SelftestName && !strings.HasPrefix(name, guestPrefix) {
-			return nil, failed(remediation.Plan.To("to see the pending changes"), "a plan of the test would change %s, so it was not carried out", name)
+			return nil, failedError(remediation.Plan.To("to see the pending changes"), "a plan of the test would change %s, so it was not carried out", name)
 		}
 	}
 	return names, nil
 }
 
-// do plans a request, and runs it. It returns an error if anything is refused or skipped, or fails.
-func (t *Test) do(ctx context.Context, q request) (outcome, error) {
+// planAndRun plans a request, and runs it. It returns an error if anything is refused or skipped, or fails.
+func (t *Test) planAndRun(ctx context.Context, q request) (outcome, error) {
 	var out outcome
-	err := t.whenFree(ctx, func() (err error) {
+	err := t.retryWhileBusy(ctx, func() (err error) {
 		out, err = t.try(ctx, q)
 		return err
 	})
-	switch left := obstacles(out.plan); {
+	switch left := blockingNotes(out.plan); {
 	case err != nil:
 		return out, err
 	case len(out.failures) > 0:
 		return out, stepFailure(out.failures[0])
 	case len(left) > 0:
-		return out, failed(seeDoctor, "%s", about(left[0].GetGuest(), left[0]))
+		return out, failedError(seeDoctor, "%s", guestMessage(left[0].GetGuest(), left[0]))
 	}
 	return out, nil
 }
 
-// whenFree repeats a call while another run holds the fleet.
-func (t *Test) whenFree(ctx context.Context, call func() error) error {
+// retryWhileBusy repeats a call while another run holds the fleet.
+func (t *Test) retryWhileBusy(ctx context.Context, call func() error) error {
 	var err error
-	free := wait.Until(ctx, poll, busyLimit, func() bool {
+	free := wait.Until(ctx, poll, busyTimeout, func() bool {
 		if err = call(); !errors.Is(err, errdefs.ErrBusy) {
 			return true
 		}
@@ -135,23 +135,23 @@ func (t *Test) whenFree(ctx context.Context, call func() error) error {
 }
 
 func (t *Test) try(ctx context.Context, q request) (out outcome, err error) {
-	m, err := q.message(t.SSHKeys)
+	m, err := q.planRequest(t.SSHKeys)
 	if err != nil {
 		return out, err
 	}
-	planned, err := client.Ask(own(ctx), t.Controller.Plan, m)
+	planned, err := client.Ask(withTestSpec(ctx), t.Controller.Plan, m)
 	if err != nil {
 		return out, err
 	}
 
 	p := planned.GetPlan()
 	for range mostPlans {
-		names, err := confirm(p)
+		names, err := namesToConfirm(p)
 		if err != nil {
 			return out, err
 		}
 		out = outcome{plan: p, touched: map[string]bool{}}
-		p, err = t.run(ctx, &out, &controllerv1.ApplyRequest{
+		p, err = t.followRuns(ctx, &out, &controllerv1.ApplyRequest{
 			Spec: m.GetSpec(), SpecName: m.GetSpecName(), Operation: q.op, AllParts: true, SshKeys: t.SSHKeys,
 			Digest: p.GetDigest(), Destroy: names, NewSpec: spec.SelftestName,
 		})
@@ -162,11 +162,11 @@ func (t *Test) try(ctx context.Context, q request) (out outcome, err error) {
 	return out, errors.New("the plan kept changing")
 }
 
-// run follows the runs of a request. If the plan has changed, nothing was done, and run returns the new one.
-func (t *Test) run(ctx context.Context, out *outcome, req *controllerv1.ApplyRequest) (changed *homelabv1.Plan, err error) {
+// followRuns follows the runs of a request. If the plan has changed, nothing was done, and run returns the new one.
+func (t *Test) followRuns(ctx context.Context, out *outcome, req *controllerv1.ApplyRequest) (changed *homelabv1.Plan, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := t.Controller.Apply(own(ctx), req)
+	stream, err := t.Controller.Apply(withTestSpec(ctx), req)
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +177,7 @@ func (t *Test) run(ctx context.Context, out *outcome, req *controllerv1.ApplyReq
 		resp, err := stream.Recv()
 		switch {
 		case errors.Is(err, io.EOF):
-			return nil, t.unfinished(last, out)
+			return nil, t.checkRunFinished(last, out)
 		case err != nil:
 			return nil, err
 		case resp.GetChangedPlan() != nil:
@@ -204,37 +204,37 @@ func (t *Test) run(ctx context.Context, out *outcome, req *controllerv1.ApplyReq
 	}
 }
 
-// unfinished returns an error if the last run was not done, and neither the plan nor a step has said why.
-func (t *Test) unfinished(last *homelabv1.Summary, out *outcome) error {
+// checkRunFinished returns an error if the last run was not done, and neither the plan nor a step has said why.
+func (t *Test) checkRunFinished(last *homelabv1.Summary, out *outcome) error {
 	switch {
-	case len(out.failures)+len(obstacles(out.plan)) > 0:
+	case len(out.failures)+len(blockingNotes(out.plan)) > 0:
 		return nil
 	case last.GetApiSilent():
-		return failed(seeRun(t.lastRun), "the cluster's API does not answer")
+		return failedError(showRunFix(t.lastRun), "the cluster's API does not answer")
 	case last == nil || last.GetFailed()+last.GetSkipped()+last.GetRefused() > 0:
-		return failed(seeRun(t.lastRun), "the run did not complete all steps")
+		return failedError(showRunFix(t.lastRun), "the run did not complete all steps")
 	}
 	return nil
 }
 
-func seeRun(run int64) remediation.Way {
+func showRunFix(run int64) remediation.Way {
 	return remediation.Command("runs show").To("to see each step", strconv.FormatInt(run, 10))
 }
 
 func stepFailure(e *homelabv1.Event) error {
-	return failed(seeRun(e.GetRun()), "%s", about(e.GetGuest(), e))
+	return failedError(showRunFix(e.GetRun()), "%s", guestMessage(e.GetGuest(), e))
 }
 
 // status returns the present status of the temporary Spec.
 func (t *Test) status(ctx context.Context) (*controllerv1.StatusResponse, error) {
-	return client.Ask(own(ctx), t.Controller.Status, &controllerv1.StatusRequest{Fresh: true, Looks: true})
+	return client.Ask(withTestSpec(ctx), t.Controller.Status, &controllerv1.StatusRequest{Fresh: true, Looks: true})
 }
 
-// asRoot runs a command in a guest as hlctl exec does, and returns its output.
-func (t *Test) asRoot(ctx context.Context, guest string, stdin []byte, argv ...string) ([]byte, error) {
+// execAsRoot runs a command in a guest as hlctl exec does, and returns its output.
+func (t *Test) execAsRoot(ctx context.Context, guest string, stdin []byte, argv ...string) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := t.Controller.Exec(own(ctx), &controllerv1.ExecRequest{Guest: guest, Argv: argv, Stdin: stdin})
+	stream, err := t.Controller.Exec(withTestSpec(ctx), &controllerv1.ExecRequest{Guest: guest, Argv: argv, Stdin: stdin})
 	if err != nil {
 		return nil, err
 	}
@@ -259,5 +259,5 @@ func (t *Test) asRoot(ctx context.Context, guest string, stdin []byte, argv ...s
 
 // kubectl runs kubectl on a server. sudo's PATH often lacks the folder of k3s.
 func (t *Test) kubectl(ctx context.Context, server string, stdin []byte, args ...string) ([]byte, error) {
-	return t.asRoot(ctx, server, stdin, append([]string{"sh", "-c", `PATH=$PATH:/usr/local/bin:/opt/bin; k3s kubectl "$@"`, "sh"}, args...)...)
+	return t.execAsRoot(ctx, server, stdin, append([]string{"sh", "-c", `PATH=$PATH:/usr/local/bin:/opt/bin; k3s kubectl "$@"`, "sh"}, args...)...)
 }

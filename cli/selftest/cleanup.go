@@ -40,7 +40,7 @@ func (l Leftovers) Any() bool { return l.stored || len(l.VMs)+len(l.snapshots) >
 
 // Leftovers returns what an earlier test has left on the hosts that answer.
 func (t *Test) Leftovers(ctx context.Context) (left Leftovers, err error) {
-	_, err = client.Ask(own(ctx), t.Controller.GetSpec, &controllerv1.GetSpecRequest{})
+	_, err = client.Ask(withTestSpec(ctx), t.Controller.GetSpec, &controllerv1.GetSpecRequest{})
 	left.stored = err == nil
 	if err != nil && !errors.Is(err, errdefs.ErrNotFound) {
 		return left, err
@@ -75,7 +75,7 @@ func (t *Test) snapshots(ctx context.Context) ([]*homelabv1.Snapshot, error) {
 func (t *Test) Remove(ctx context.Context, left Leftovers) error {
 	q := request{op: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL}}
 	if !left.stored {
-		d := t.Model.base(slices.Collect(maps.Values(left.hosts)))
+		d := t.Model.baseSpec(slices.Collect(maps.Values(left.hosts)))
 		d.Guests = map[string]guestDoc{}
 		q.spec = &d
 		for guest, host := range left.hosts {
@@ -85,18 +85,18 @@ func (t *Test) Remove(ctx context.Context, left Leftovers) error {
 
 	var undone error
 	if left.stored || len(left.VMs) > 0 {
-		_, undone = t.do(ctx, q)
+		_, undone = t.planAndRun(ctx, q)
 	}
 
 	snapshots, err := t.snapshots(ctx) // a destroy takes one more
 	if err == nil && len(snapshots) > 0 {
-		err = t.whenFree(ctx, func() error {
+		err = t.retryWhileBusy(ctx, func() error {
 			_, err := client.Ask(ctx, t.Controller.DeleteSnapshots, &controllerv1.DeleteSnapshotsRequest{Snapshots: snapshots})
 			return err
 		})
 	}
 	if err = cmp.Or(undone, err); err != nil {
-		return failed(cleanAgain, "%s", headline(remediation.TextOf(err)))
+		return failedError(cleanAgain, "%s", headline(remediation.TextOf(err)))
 	}
 	return nil
 }
@@ -130,11 +130,11 @@ func (t *Test) cleanUp(ctx context.Context) (string, error) {
 	case err != nil:
 		return "", err
 	case len(left.VMs) > 0:
-		return "", failed(cleanAgain, "these VMs were not removed: %s", human.Enumerate(left.VMs))
+		return "", failedError(cleanAgain, "these VMs were not removed: %s", human.Enumerate(left.VMs))
 	case left.Any():
-		return "", failed(cleanAgain, "the test's Spec or one of its snapshots was not removed")
+		return "", failedError(cleanAgain, "the test's Spec or one of its snapshots was not removed")
 	case len(volumes) > 0:
-		return "", failed(remediation.Orphans.To("to see them"), "these volumes are left without a VM: %s", human.Enumerate(volumes))
+		return "", failedError(remediation.Orphans.To("to see them"), "these volumes are left without a VM: %s", human.Enumerate(volumes))
 	}
 	return "VMs, volumes and records are as before", nil
 }

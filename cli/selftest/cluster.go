@@ -20,9 +20,9 @@ import (
 
 // The times that users are promised.
 const (
-	createLimit    = 15 * time.Minute
-	secondRunLimit = 30 * time.Second
-	repairLimit    = 10 * time.Minute
+	createTimeout    = 15 * time.Minute
+	secondRunTimeout = 30 * time.Second
+	repairTimeout    = 10 * time.Minute
 )
 
 var firstServer = guestName("server", 1)
@@ -35,38 +35,38 @@ func (t *Test) checkCluster(ctx context.Context) {
 		check Check
 		do    checkFunc
 	}{
-		{Create, t.create}, {SecondRun, t.secondRun}, {Upgrade, t.upgrade}, {NewNode, t.newNode}, {StuckVM, t.stuckVM},
-		{PodNetwork, t.podNetwork}, {Restore, t.restore}, {Replace, t.replaceServer},
+		{Create, t.testCreate}, {SecondRun, t.testSecondRun}, {Upgrade, t.testUpgrade}, {NewNode, t.newNode}, {StuckVM, t.testStuckVM},
+		{PodNetwork, t.testPodNetwork}, {Restore, t.testRestore}, {Replace, t.testReplaceServer},
 	} {
-		row := t.check(ctx, Row{Check: c.check}, func(ctx context.Context) (string, error) {
+		row := t.runRow(ctx, Row{Check: c.check}, func(ctx context.Context) (string, error) {
 			switch skip := t.layout.Skips[c.check]; {
 			case blocked != "":
-				return "", skipped("%s", blocked)
+				return "", skippedError("%s", blocked)
 			case skip != "":
-				return "", skipped("%s", skip)
+				return "", skippedError("%s", skip)
 			}
 			return c.do(ctx)
 		})
 
 		blocked, _, _ = strings.Cut(blocked, ": ") // only the first row has the details
-		if row.State == Failed && !t.intact(ctx) {
+		if row.State == Failed && !t.isClusterIntact(ctx) {
 			blocked = "the cluster is broken, see above"
 		}
 	}
 }
 
-// intact reports whether the cluster is as its Spec says.
-func (t *Test) intact(ctx context.Context) bool {
+// isClusterIntact reports whether the cluster is as its Spec says.
+func (t *Test) isClusterIntact(ctx context.Context) bool {
 	resp, err := t.plan(ctx, request{spec: &t.current})
 	if err != nil || t.current.K3s == nil || len(resp.GetPlan().GetSteps()) > 0 {
 		return false
 	}
-	_, err = t.ready(ctx)
+	_, err = t.statusIfReady(ctx)
 	return err == nil
 }
 
-// ready returns the status if each guest of the Spec is a Ready Node with the Spec's version.
-func (t *Test) ready(ctx context.Context) (*controllerv1.StatusResponse, error) {
+// statusIfReady returns the status if each guest of the Spec is a Ready Node with the Spec's version.
+func (t *Test) statusIfReady(ctx context.Context) (*controllerv1.StatusResponse, error) {
 	s, err := t.status(ctx)
 	if err != nil {
 		return nil, err
@@ -74,9 +74,9 @@ func (t *Test) ready(ctx context.Context) (*controllerv1.StatusResponse, error) 
 	for _, name := range slices.Sorted(maps.Keys(t.current.Guests)) {
 		switch n := nodeIn(s, name); {
 		case !fact.IsYes(n.GetReady()):
-			return nil, failed(seeRun(t.lastRun), "%s is not Ready: %s", name, human.FirstLine(guestIn(s.GetGuests(), name).GetReason()))
+			return nil, failedError(showRunFix(t.lastRun), "%s is not Ready: %s", name, human.FirstLine(guestIn(s.GetGuests(), name).GetReason()))
 		case n.GetVersion() != t.current.K3s.Version:
-			return nil, failed(seeRun(t.lastRun), "%s runs %s instead of %s", name, n.GetVersion(), t.current.K3s.Version)
+			return nil, failedError(showRunFix(t.lastRun), "%s runs %s instead of %s", name, n.GetVersion(), t.current.K3s.Version)
 		}
 	}
 	return s, nil
@@ -90,20 +90,20 @@ func nodeIn(s *controllerv1.StatusResponse, name string) *homelabv1.Node {
 	return nil
 }
 
-// become applies a version of the Spec, and returns the status if all its Nodes are Ready.
-func (t *Test) become(ctx context.Context, d document) (outcome, *controllerv1.StatusResponse, error) {
+// applyAndCheckReady applies a version of the Spec, and returns the status if all its Nodes are Ready.
+func (t *Test) applyAndCheckReady(ctx context.Context, d document) (outcome, *controllerv1.StatusResponse, error) {
 	out, err := t.apply(ctx, d)
 	if err != nil {
 		return out, nil, err
 	}
-	s, err := t.ready(ctx)
+	s, err := t.statusIfReady(ctx)
 	return out, s, err
 }
 
-// inTime fails a row that has taken too long.
-func (t *Test) inTime(began time.Time, limit time.Duration) error {
+// checkDuration fails a row that has taken too long.
+func (t *Test) checkDuration(began time.Time, limit time.Duration) error {
 	if took := t.Now().Sub(began); took >= limit {
-		return failed(seeRun(t.lastRun), "took %s, but should take less than %s", human.Span(took), human.Span(limit))
+		return failedError(showRunFix(t.lastRun), "took %s, but should take less than %s", human.Span(took), human.Span(limit))
 	}
 	return nil
 }
@@ -111,50 +111,50 @@ func (t *Test) inTime(began time.Time, limit time.Duration) error {
 // withoutNewNode returns the Spec of the first rows.
 func (t *Test) withoutNewNode(version string) document {
 	l := t.layout
-	return t.forCluster(version, l.servers[:1], l.agents[:len(l.agents)-1])
+	return t.clusterSpec(version, l.servers[:1], l.agents[:len(l.agents)-1])
 }
 
-func (t *Test) create(ctx context.Context) (string, error) {
+func (t *Test) testCreate(ctx context.Context) (string, error) {
 	if err := t.removeDiskGuests(ctx); err != nil {
 		return "", err
 	}
 	began := t.Now()
-	if _, _, err := t.become(ctx, t.withoutNewNode(t.layout.First)); err != nil {
+	if _, _, err := t.applyAndCheckReady(ctx, t.withoutNewNode(t.layout.First)); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%d nodes are Ready", len(t.current.Guests)), t.inTime(began, createLimit)
+	return fmt.Sprintf("%d nodes are Ready", len(t.current.Guests)), t.checkDuration(began, createTimeout)
 }
 
-func (t *Test) secondRun(ctx context.Context) (string, error) {
+func (t *Test) testSecondRun(ctx context.Context) (string, error) {
 	began := t.Now()
 	out, err := t.apply(ctx, t.current)
 	switch steps := out.plan.GetSteps(); {
 	case err != nil:
 		return "", err
 	case len(steps) > 0:
-		return "", failed(seeRun(t.lastRun), "the second apply changed %s again: %s", steps[0].GetGuest(), human.FirstLine(steps[0].GetReason()))
+		return "", failedError(showRunFix(t.lastRun), "the second apply changed %s again: %s", steps[0].GetGuest(), human.FirstLine(steps[0].GetReason()))
 	case out.calls > 0:
-		return "", failed(seeRun(t.lastRun), "the second apply made %d mutating calls", out.calls)
+		return "", failedError(showRunFix(t.lastRun), "the second apply made %d mutating calls", out.calls)
 	}
-	return "the second apply changed nothing", t.inTime(began, secondRunLimit)
+	return "the second apply changed nothing", t.checkDuration(began, secondRunTimeout)
 }
 
-func (t *Test) upgrade(ctx context.Context) (string, error) {
-	_, _, err := t.become(ctx, t.withoutNewNode(t.layout.Last))
+func (t *Test) testUpgrade(ctx context.Context) (string, error) {
+	_, _, err := t.applyAndCheckReady(ctx, t.withoutNewNode(t.layout.Last))
 	return "from " + t.layout.First + " to " + t.layout.Last, err
 }
 
 func (t *Test) newNode(ctx context.Context) (string, error) {
 	l := t.layout
 	name := guestName("agent", len(l.agents))
-	out, s, err := t.become(ctx, t.forCluster(l.Last, l.servers[:1], l.agents))
+	out, s, err := t.applyAndCheckReady(ctx, t.clusterSpec(l.Last, l.servers[:1], l.agents))
 	if err != nil {
 		return "", err
 	}
 
 	for guest, touched := range out.touched {
 		if touched && guest != "" && guest != name {
-			return "", failed(seeRun(t.lastRun), "adding the node also changed %s", guest)
+			return "", failedError(showRunFix(t.lastRun), "adding the node also changed %s", guest)
 		}
 	}
 
@@ -162,24 +162,24 @@ func (t *Test) newNode(ctx context.Context) (string, error) {
 	has := guestIn(s.GetGuests(), name).GetAddresses()
 	parsed, _ := netip.ParseAddr(address)
 	if outside := len(l.Addresses) > 0 && !l.Addresses.Contains(parsed); outside || !slices.Contains(has, address) {
-		return "", failed(seeRun(t.lastRun), "%s joined with %s instead of its assigned address", name, address)
+		return "", failedError(showRunFix(t.lastRun), "%s joined with %s instead of its assigned address", name, address)
 	}
 	return "joined with " + address + ", and no other guest was changed", nil
 }
 
-// stuckVM switches an agent off behind homelab's back.
-func (t *Test) stuckVM(ctx context.Context) (string, error) {
+// testStuckVM switches an agent off behind homelab's back.
+func (t *Test) testStuckVM(ctx context.Context) (string, error) {
 	name := guestName("agent", 1)
 	began := t.Now()
-	s, err := t.ready(ctx)
+	s, err := t.statusIfReady(ctx)
 	if err != nil {
 		return "", err
 	}
 	old := guestIn(s.GetGuests(), name).GetGeneration()
 
 	t.Progress.Doing("power off " + name + " from inside")
-	_, _ = t.asRoot(ctx, name, nil, "poweroff") // the connection may end with it
-	stopped := wait.Until(ctx, poll, repairLimit-t.Now().Sub(began), func() bool {
+	_, _ = t.execAsRoot(ctx, name, nil, "poweroff") // the connection may end with it
+	stopped := wait.Until(ctx, poll, repairTimeout-t.Now().Sub(began), func() bool {
 		s, err = t.status(ctx)
 		return err != nil || guestIn(s.GetGuests(), name).GetPower() == homelabv1.Power_POWER_STOPPED
 	})
@@ -187,19 +187,19 @@ func (t *Test) stuckVM(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if !stopped {
-		return "", failed(seeDoctor, "%s was powered off, but was not detected as stopped", name)
+		return "", failedError(seeDoctor, "%s was powered off, but was not detected as stopped", name)
 	}
 
-	if _, s, err = t.become(ctx, t.current); err != nil {
+	if _, s, err = t.applyAndCheckReady(ctx, t.current); err != nil {
 		return "", err
 	}
 	if guestIn(s.GetGuests(), name).GetGeneration() == old {
-		return "", failed(seeRun(t.lastRun), "%s is running again, but was not recreated", name)
+		return "", failedError(showRunFix(t.lastRun), "%s is running again, but was not recreated", name)
 	}
-	return "the stopped VM was detected, recreated and rejoined", t.inTime(began, repairLimit)
+	return "the stopped VM was detected, recreated and rejoined", t.checkDuration(began, repairTimeout)
 }
 
-func (t *Test) podNetwork(ctx context.Context) (string, error) {
+func (t *Test) testPodNetwork(ctx context.Context) (string, error) {
 	t.Progress.Doing("start a pod on each node")
 	result := podnet.Check(ctx, func(ctx context.Context, stdin []byte, args ...string) ([]byte, error) {
 		return t.kubectl(ctx, firstServer, stdin, args...)
@@ -210,6 +210,6 @@ func (t *Test) podNetwork(ctx context.Context) (string, error) {
 	case podnet.Skipped:
 		return "", &findingError{Skipped, result.Text, []remediation.Way{result.WayOut}}
 	default:
-		return "", failed(result.WayOut, "%s", result.Text)
+		return "", failedError(result.WayOut, "%s", result.Text)
 	}
 }

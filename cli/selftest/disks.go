@@ -21,28 +21,28 @@ const (
 func (t *Test) checkDisks(ctx context.Context) {
 	t.Progress.Begin(Row{Check: Disks})
 	began := t.Now()
-	created, err := t.apply(ctx, t.forDisks())
+	created, err := t.apply(ctx, t.diskSpec())
 	shared := t.Now().Sub(began)
 
 	for _, h := range t.layout.Hosts {
-		t.check(ctx, Row{Check: Disks, Host: h.Name, Took: shared}, func(ctx context.Context) (string, error) {
+		t.runRow(ctx, Row{Check: Disks, Host: h.Name, Took: shared}, func(ctx context.Context) (string, error) {
 			guest := t.layout.diskGuestOf(h.Name)
 			failure := slices.IndexFunc(created.failures, func(e *homelabv1.Event) bool { return e.GetHost() == h.Name })
 			switch {
 			case h.Skip != "":
-				return "", skipped("%s", h.Skip)
+				return "", skippedError("%s", h.Skip)
 			case failure >= 0:
 				return "", stepFailure(created.failures[failure])
 			case err != nil && !created.touched[guest]:
 				return "", err
 			}
-			return "test files on " + h.On() + " survived a recreation and an undo", t.keepsMarkers(ctx, guest)
+			return "test files on " + h.On() + " survived a recreation and an undo", t.checkMarkersSurvive(ctx, guest)
 		})
 	}
 }
 
-// keepsMarkers marks all disks of a guest. A recreation must keep the data disks, and an undo must bring the system disk back.
-func (t *Test) keepsMarkers(ctx context.Context, guest string) error {
+// checkMarkersSurvive marks all disks of a guest. A recreation must keep the data disks, and an undo must bring the system disk back.
+func (t *Test) checkMarkersSurvive(ctx context.Context, guest string) error {
 	marker := rand.Text()
 	data := []string{}
 	for _, d := range t.current.Guests[guest].DataDisks {
@@ -50,7 +50,7 @@ func (t *Test) keepsMarkers(ctx context.Context, guest string) error {
 	}
 	all := append([]string{systemFolder}, data...)
 	for _, folder := range all {
-		if _, err := t.asRoot(ctx, guest, []byte(marker), "sh", "-c", `cat > "$1" && sync`, "sh", folder+"/"+markerFile); err != nil {
+		if _, err := t.execAsRoot(ctx, guest, []byte(marker), "sh", "-c", `cat > "$1" && sync`, "sh", folder+"/"+markerFile); err != nil {
 			return err
 		}
 	}
@@ -63,19 +63,19 @@ func (t *Test) keepsMarkers(ctx context.Context, guest string) error {
 		{controllerv1.OperationKind_OPERATION_KIND_RECREATE, "a recreation", data},
 		{controllerv1.OperationKind_OPERATION_KIND_UNDO, "an undo", all},
 	} {
-		if err := t.operate(ctx, change.op, guest); err != nil {
+		if err := t.runOperation(ctx, change.op, guest); err != nil {
 			return err
 		}
 
 		for _, folder := range all {
-			text, err := t.asRoot(ctx, guest, nil, "sh", "-c", `if [ -e "$1" ]; then cat "$1"; fi`, "sh", folder+"/"+markerFile)
+			text, err := t.execAsRoot(ctx, guest, nil, "sh", "-c", `if [ -e "$1" ]; then cat "$1"; fi`, "sh", folder+"/"+markerFile)
 			switch has := strings.TrimSpace(string(text)) == marker; {
 			case err != nil:
 				return err
 			case has && !slices.Contains(change.marked, folder):
-				return failed(reportIt, "after %s, %s still has its old system disk", change.name, guest)
+				return failedError(reportIt, "after %s, %s still has its old system disk", change.name, guest)
 			case !has && slices.Contains(change.marked, folder):
-				return failed(reportIt, "after %s, the test file in %s of %s is missing; do not keep data on this storage yet", change.name, folder, guest)
+				return failedError(reportIt, "after %s, the test file in %s of %s is missing; do not keep data on this storage yet", change.name, folder, guest)
 			}
 		}
 	}
@@ -84,14 +84,14 @@ func (t *Test) keepsMarkers(ctx context.Context, guest string) error {
 
 // removeDiskGuests makes room for the cluster. Unlike the cleaning up, it leaves the image on the hosts.
 func (t *Test) removeDiskGuests(ctx context.Context) error {
-	_, err := t.do(ctx, request{op: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DESTROY, DataDisks: true}})
+	_, err := t.planAndRun(ctx, request{op: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DESTROY, DataDisks: true}})
 	if err != nil {
 		return err
 	}
 	s, err := t.status(ctx)
 	for _, kept := range s.GetKept() {
 		free := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FREE, Host: kept.GetHost(), Vmid: kept.GetVmid()}
-		if _, err := t.do(ctx, request{op: free}); err != nil {
+		if _, err := t.planAndRun(ctx, request{op: free}); err != nil {
 			return err
 		}
 	}

@@ -18,26 +18,26 @@ import (
 // longestElection is how long a cluster with a quorum may take no write: etcd needs up to ten seconds for a new leader.
 const longestElection = 30 * time.Second
 
-func (t *Test) write(ctx context.Context, server, object string) error {
+func (t *Test) createConfigMap(ctx context.Context, server, object string) error {
 	_, err := t.kubectl(ctx, server, nil, k3s.CreateConfigMap(object)...)
 	return err
 }
 
-func (t *Test) objects(ctx context.Context) ([]string, error) {
+func (t *Test) listConfigMaps(ctx context.Context) ([]string, error) {
 	list, err := t.kubectl(ctx, firstServer, nil, k3s.ListConfigMaps()...)
 	return strings.Fields(strings.ReplaceAll(string(list), "configmap/", "")), err
 }
 
-func (t *Test) restore(ctx context.Context) (string, error) {
+func (t *Test) testRestore(ctx context.Context) (string, error) {
 	const snapshot, before, after = guestPrefix + "snapshot", "before-snapshot", "after-snapshot"
 	with := func(kind controllerv1.OperationKind) error {
-		_, err := t.do(ctx, request{op: &controllerv1.Operation{Kind: kind, Snapshot: snapshot}})
+		_, err := t.planAndRun(ctx, request{op: &controllerv1.Operation{Kind: kind, Snapshot: snapshot}})
 		return err
 	}
 	for _, step := range []func() error{
-		func() error { return t.write(ctx, firstServer, before) },
+		func() error { return t.createConfigMap(ctx, firstServer, before) },
 		func() error { return with(controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT) },
-		func() error { return t.write(ctx, firstServer, after) },
+		func() error { return t.createConfigMap(ctx, firstServer, after) },
 		func() error { return with(controllerv1.OperationKind_OPERATION_KIND_RESTORE) },
 	} {
 		if err := step(); err != nil {
@@ -45,28 +45,28 @@ func (t *Test) restore(ctx context.Context) (string, error) {
 		}
 	}
 
-	switch has, err := t.objects(ctx); {
+	switch has, err := t.listConfigMaps(ctx); {
 	case err != nil:
 		return "", err
 	case !slices.Contains(has, before):
-		return "", failed(reportIt, "an object from before the snapshot is gone")
+		return "", failedError(reportIt, "an object from before the snapshot is gone")
 	case slices.Contains(has, after):
-		return "", failed(reportIt, "an object from after the snapshot is still there")
+		return "", failedError(reportIt, "an object from after the snapshot is still there")
 	}
-	_, err := t.ready(ctx)
+	_, err := t.statusIfReady(ctx)
 	return "an object from before the snapshot was restored, and a later object is gone", err
 }
 
-// replaceServer recreates the first of three servers, while a client writes through the second.
-func (t *Test) replaceServer(ctx context.Context) (string, error) {
+// testReplaceServer recreates the first of three servers, while a client writes through the second.
+func (t *Test) testReplaceServer(ctx context.Context) (string, error) {
 	l := t.layout
 	// The agents make room. They go before they leave the Spec, or an interrupted test could not be destroyed.
 	for i := range l.agents {
-		if err := t.operate(ctx, controllerv1.OperationKind_OPERATION_KIND_DELETE, guestName("agent", i+1)); err != nil {
+		if err := t.runOperation(ctx, controllerv1.OperationKind_OPERATION_KIND_DELETE, guestName("agent", i+1)); err != nil {
 			return "", err
 		}
 	}
-	if _, _, err := t.become(ctx, t.forCluster(l.Last, l.servers, nil)); err != nil {
+	if _, _, err := t.applyAndCheckReady(ctx, t.clusterSpec(l.Last, l.servers, nil)); err != nil {
 		return "", err
 	}
 
@@ -76,11 +76,11 @@ func (t *Test) replaceServer(ctx context.Context) (string, error) {
 	var g errgroup.Group
 	g.Go(func() error {
 		defer done()
-		return t.operate(ctx, controllerv1.OperationKind_OPERATION_KIND_RECREATE, firstServer)
+		return t.runOperation(ctx, controllerv1.OperationKind_OPERATION_KIND_RECREATE, firstServer)
 	})
 	for n, last := 0, t.Now(); sleep.For(replacing, 2*poll); n++ {
 		object := fmt.Sprint("write-", n)
-		err := t.write(replacing, guestName("server", 2), object)
+		err := t.createConfigMap(replacing, guestName("server", 2), object)
 		silence = max(silence, t.Now().Sub(last))
 		if err == nil {
 			written = append(written, object)
@@ -91,20 +91,20 @@ func (t *Test) replaceServer(ctx context.Context) (string, error) {
 		return "", err
 	}
 
-	s, err := t.ready(ctx)
+	s, err := t.statusIfReady(ctx)
 	if err != nil {
 		return "", err
 	}
-	has, err := t.objects(ctx)
+	has, err := t.listConfigMaps(ctx)
 	switch voters := s.GetCluster().GetHealthyVoters(); {
 	case err != nil:
 		return "", err
 	case silence > longestElection:
-		return "", failed(seeRun(t.lastRun), "the cluster accepted no writes for %s", human.Span(silence))
+		return "", failedError(showRunFix(t.lastRun), "the cluster accepted no writes for %s", human.Span(silence))
 	case slices.ContainsFunc(written, func(object string) bool { return !slices.Contains(has, object) }):
-		return "", failed(reportIt, "the new server lacks a write that the cluster had confirmed")
+		return "", failedError(reportIt, "the new server lacks a write that the cluster had confirmed")
 	case int(voters) != len(l.servers):
-		return "", failed(seeRun(t.lastRun), "only %d of %d servers are healthy etcd members afterwards", voters, len(l.servers))
+		return "", failedError(showRunFix(t.lastRun), "only %d of %d servers are healthy etcd members afterwards", voters, len(l.servers))
 	}
 	return fmt.Sprintf("etcd kept its quorum, and none of %d writes was lost", len(written)), nil
 }

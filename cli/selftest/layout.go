@@ -48,13 +48,13 @@ type Host struct {
 	Memory, Disk int64
 }
 
-func (h *Host) needs(guests int, memory, disk int64) {
+func (h *Host) raiseNeeds(guests int, memory, disk int64) {
 	h.Guests = max(h.Guests, guests)
 	h.Memory = max(h.Memory, memory)
 	h.Disk = max(h.Disk, disk)
 }
 
-func (l *Layout) usable() (names []string) {
+func (l *Layout) usableHosts() (names []string) {
 	for _, h := range l.Hosts {
 		if h.Skip == "" {
 			names = append(names, h.Name)
@@ -136,11 +136,11 @@ func (l *Layout) diskGuestOf(host string) string {
 	return guestName("disk", 1+slices.Index(l.Hosts, l.host(host)))
 }
 
-// forDisks returns the Spec with a guest on each host, without k3s.
-func (t *Test) forDisks() document {
+// diskSpec returns the Spec with a guest on each host, without k3s.
+func (t *Test) diskSpec() document {
 	d := t.layout.base
 	d.Guests = map[string]guestDoc{}
-	for _, host := range t.layout.usable() {
+	for _, host := range t.layout.usableHosts() {
 		d.Guests[t.layout.diskGuestOf(host)] = t.Model.diskGuest(host)
 	}
 	return d
@@ -148,22 +148,22 @@ func (t *Test) forDisks() document {
 
 // placeDisks plans the guests for the disks, and skips the hosts that refuse theirs.
 func (t *Test) placeDisks(ctx context.Context, fleet *controllerv1.StatusResponse) error {
-	for l := t.layout; len(l.usable()) > 0; {
-		l.base = t.Model.base(l.usable())
+	for l := t.layout; len(l.usableHosts()) > 0; {
+		l.base = t.Model.baseSpec(l.usableHosts())
 		pinImages(&l.base, fleet)
-		d := t.forDisks()
+		d := t.diskSpec()
 		resp, err := t.plan(ctx, request{spec: &d})
 		if err != nil {
 			return fmt.Errorf("%w\n  the test takes these settings from %s", err, t.Model.From)
 		}
 
-		left := obstacles(resp.GetPlan())
+		left := blockingNotes(resp.GetPlan())
 		if len(left) == 0 {
 			t.describeDisks(resp.GetPlan(), d)
 			return nil
 		}
 		host := cmp.Or(d.Guests[left[0].GetGuest()].Host, left[0].GetHost())
-		if !slices.Contains(l.usable(), host) {
+		if !slices.Contains(l.usableHosts(), host) {
 			return errors.New("nothing was done: " + left[0].GetText())
 		}
 		l.host(host).Skip = human.FirstLine(left[0].GetText())
@@ -195,14 +195,14 @@ func (t *Test) describeDisks(p *homelabv1.Plan, d document) {
 			l.Lasting = append(l.Lasting, fmt.Sprintf("enables snippets on storage %q of %s", s.GetStorage(), s.GetHost()))
 		case isGuest && s.GetAction() == homelabv1.Action_ACTION_CREATE:
 			l.Image = cmp.Or(s.GetImage(), d.Defaults.Image)
-			l.host(g.Host).needs(1, otherMemory, 2*t.Model.disk()+int64(len(g.DataDisks))*dataDisk)
+			l.host(g.Host).raiseNeeds(1, otherMemory, 2*t.Model.systemDiskSize()+int64(len(g.DataDisks))*dataDisk)
 		}
 	}
 
-	for _, name := range l.usable() {
+	for _, name := range l.usableHosts() {
 		storages := map[string]bool{}
 		for _, kind := range t.Model.storageKinds(name) {
-			storage := chosen(p, "hosts", name, "storage."+kind)
+			storage := assignedValue(p, "hosts", name, "storage."+kind)
 			if h := t.Model.Spec.Hosts[name]; h != nil {
 				storage = cmp.Or(h.Storages[kind], storage)
 			}
@@ -212,8 +212,8 @@ func (t *Test) describeDisks(p *homelabv1.Plan, d document) {
 	}
 }
 
-// chosen returns the value that a plan has chosen for a key, or "".
-func chosen(p *homelabv1.Plan, section, name, key string) string {
+// assignedValue returns the value that a plan has chosen for a key, or "".
+func assignedValue(p *homelabv1.Plan, section, name, key string) string {
 	for _, c := range p.GetChoices() {
 		if c.GetSection() == section && c.GetName() == name && c.GetKey() == key {
 			return c.GetValue()
@@ -222,16 +222,16 @@ func chosen(p *homelabv1.Plan, section, name, key string) string {
 	return ""
 }
 
-// forCluster returns the Spec with servers and agents on the hosts in the lists.
-func (t *Test) forCluster(version string, servers, agents []string) document {
+// clusterSpec returns the Spec with servers and agents on the hosts in the lists.
+func (t *Test) clusterSpec(version string, servers, agents []string) document {
 	d := t.layout.base
 	d.Guests = map[string]guestDoc{}
-	d.K3s = t.Model.cluster(version)
+	d.K3s = t.Model.k3sSection(version)
 	for i, host := range servers {
-		d.Guests[guestName("server", i+1)] = member(spec.RoleServer, host)
+		d.Guests[guestName("server", i+1)] = nodeGuest(spec.RoleServer, host)
 	}
 	for i, host := range agents {
-		d.Guests[guestName("agent", i+1)] = member(spec.RoleAgent, host)
+		d.Guests[guestName("agent", i+1)] = nodeGuest(spec.RoleAgent, host)
 	}
 	return d
 }
@@ -239,7 +239,7 @@ func (t *Test) forCluster(version string, servers, agents []string) document {
 // placeCluster gives each host an agent, and has the controller place the servers.
 func (t *Test) placeCluster(ctx context.Context) {
 	l := t.layout
-	l.agents = l.usable()
+	l.agents = l.usableHosts()
 	if len(l.agents) == 1 {
 		l.agents = append(l.agents, l.agents[0])
 	}
@@ -258,12 +258,12 @@ func (t *Test) placeCluster(ctx context.Context) {
 
 // placeServers fills in the open hosts of servers, and notes the room that they need beside the agents.
 func (t *Test) placeServers(ctx context.Context, servers, agents []string) ([]string, error) {
-	d := t.forCluster(t.layout.First, servers, agents)
+	d := t.clusterSpec(t.layout.First, servers, agents)
 	resp, err := t.plan(ctx, request{spec: &d})
 	if err != nil {
 		return nil, err
 	}
-	if left := obstacles(resp.GetPlan()); len(left) > 0 {
+	if left := blockingNotes(resp.GetPlan()); len(left) > 0 {
 		return nil, errors.New(left[0].GetText())
 	}
 
@@ -271,14 +271,14 @@ func (t *Test) placeServers(ctx context.Context, servers, agents []string) ([]st
 		servers[i] = guestIn(resp.GetGuests(), guestName("server", i+1)).GetHost()
 	}
 	for _, h := range t.layout.Hosts {
-		s := count(servers, h.Name)
-		a := count(agents, h.Name)
-		h.needs(s+a, int64(s)*serverMemory+int64(a)*otherMemory, int64(s+a)*t.Model.disk())
+		s := countOccurrences(servers, h.Name)
+		a := countOccurrences(agents, h.Name)
+		h.raiseNeeds(s+a, int64(s)*serverMemory+int64(a)*otherMemory, int64(s+a)*t.Model.systemDiskSize())
 	}
 	return servers, nil
 }
 
-func count(names []string, name string) int {
+func countOccurrences(names []string, name string) int {
 	return len(slices.DeleteFunc(slices.Clone(names), func(other string) bool { return other != name }))
 }
 

@@ -65,23 +65,23 @@ func (r Row) Title() string {
 type findingError struct {
 	state State
 	text  string
-	ways  []remediation.Way
+	fixes []remediation.Way
 }
 
 func (e *findingError) Error() string { return e.text }
 
-func failed(way remediation.Way, format string, args ...any) error {
+func failedError(way remediation.Way, format string, args ...any) error {
 	return &findingError{Failed, fmt.Sprintf(format, args...), []remediation.Way{way}}
 }
 
-func skipped(format string, args ...any) error {
+func skippedError(format string, args ...any) error {
 	return &findingError{state: Skipped, text: fmt.Sprintf(format, args...)}
 }
 
 var seeDoctor = remediation.Command("doctor").To("to check the hosts")
 
-// conclude completes a row with the result of its check.
-func (r Row) conclude(seen string, err error) Row {
+// withResult completes a row with the result of its check.
+func (r Row) withResult(seen string, err error) Row {
 	finding, isFinding := errors.AsType[*findingError](err)
 	switch {
 	case err == nil:
@@ -90,7 +90,7 @@ func (r Row) conclude(seen string, err error) Row {
 	case isFinding:
 		r.State = finding.state
 		r.Text = finding.text
-		r.Ways = slices.DeleteFunc(finding.ways, func(w remediation.Way) bool { return !w.Exists() })
+		r.Ways = slices.DeleteFunc(finding.fixes, func(w remediation.Way) bool { return !w.Exists() })
 	default:
 		r.State = Failed
 		r.Text = err.Error()

@@ -62,22 +62,22 @@ func (t *Test) Hold(ctx context.Context) (reserved context.Context, release func
 func (t *Test) Run(ctx context.Context) []Row {
 	t.checkDisks(ctx)
 	t.checkCluster(ctx)
-	t.check(ctx, Row{Check: CleanUp}, t.cleanUp)
+	t.runRow(ctx, Row{Check: CleanUp}, t.cleanUp)
 	return t.rows
 }
 
 // checkFunc carries out one row, and returns what it has seen.
 type checkFunc func(context.Context) (seen string, err error)
 
-// check carries out a row, and returns it. The row's Took is the time of work that it shares with others.
-func (t *Test) check(ctx context.Context, row Row, do checkFunc) Row {
+// runRow carries out a row, and returns it. The row's Took is the time of work that it shares with others.
+func (t *Test) runRow(ctx context.Context, row Row, do checkFunc) Row {
 	if ctx.Err() != nil {
 		return row
 	}
 
 	t.Progress.Begin(row)
 	began := t.Now()
-	row = row.conclude(do(ctx))
+	row = row.withResult(do(ctx))
 	if ctx.Err() != nil {
 		return row
 	}
@@ -94,11 +94,11 @@ func (t *Test) check(ctx context.Context, row Row, do checkFunc) Row {
 // apply applies a version of the temporary Spec.
 func (t *Test) apply(ctx context.Context, d document) (outcome, error) {
 	t.current = d
-	return t.do(ctx, request{spec: &d})
+	return t.planAndRun(ctx, request{spec: &d})
 }
 
-// operate runs an operation on one guest, or on the Spec if guest is empty.
-func (t *Test) operate(ctx context.Context, kind controllerv1.OperationKind, guest string) error {
-	_, err := t.do(ctx, request{op: &controllerv1.Operation{Kind: kind, Guest: guest}})
+// runOperation runs an operation on one guest, or on the Spec if guest is empty.
+func (t *Test) runOperation(ctx context.Context, kind controllerv1.OperationKind, guest string) error {
+	_, err := t.planAndRun(ctx, request{op: &controllerv1.Operation{Kind: kind, Guest: guest}})
 	return err
 }

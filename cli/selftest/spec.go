@@ -37,8 +37,8 @@ type Model struct {
 	From string
 }
 
-// like returns the guest whose settings the test copies: a server, or any guest, or the defaults.
-func (m Model) like() *spec.Guest {
+// modelGuest returns the guest whose settings the test copies: a server, or any guest, or the defaults.
+func (m Model) modelGuest() *spec.Guest {
 	like := m.Spec.Defaults
 	for _, name := range slices.Backward(m.Spec.GuestNames()) {
 		if g := m.Spec.Guests[name]; g.IsServer() || !like.IsServer() {
@@ -48,9 +48,9 @@ func (m Model) like() *spec.Guest {
 	return like
 }
 
-// network returns the name of the test's network, or "" if the controller chooses it.
-func (m Model) network() string {
-	if nics := m.like().NICs; len(nics) > 0 {
+// networkName returns the name of the test's network, or "" if the controller chooses it.
+func (m Model) networkName() string {
+	if nics := m.modelGuest().NICs; len(nics) > 0 {
 		return nics[0].Network
 	}
 	if names := m.Spec.NetworkNames(); len(names) == 1 {
@@ -59,11 +59,11 @@ func (m Model) network() string {
 	return ""
 }
 
-func (m Model) addresses() spec.AddressRange { return m.Written.RangeOf(m.network()) }
+func (m Model) addresses() spec.AddressRange { return m.Written.RangeOf(m.networkName()) }
 
-// disk returns the size of a system disk. Only the user's size is known to hold the user's own image.
-func (m Model) disk() int64 {
-	g := m.like()
+// systemDiskSize returns the size of a system disk. Only the user's size is known to hold the user's own image.
+func (m Model) systemDiskSize() int64 {
+	g := m.modelGuest()
 	if _, named := catalogue.Find(g.Image); named || (g.Image == "" && len(m.Spec.Images) == 0) {
 		return min(cmp.Or(g.Disk, systemDisk), systemDisk)
 	}
@@ -134,7 +134,7 @@ type guestDoc struct {
 	Memory    string        `yaml:"memory"`
 	Keep      string        `yaml:"keep"`
 	DataDisks []dataDiskDoc `yaml:"dataDisks,omitempty"`
-	K3s       *memberDoc    `yaml:"k3s,omitempty"`
+	K3s       *nodeDoc      `yaml:"k3s,omitempty"`
 }
 
 type dataDiskDoc struct {
@@ -143,7 +143,7 @@ type dataDiskDoc struct {
 	Mount   string `yaml:"mount"`
 }
 
-type memberDoc struct {
+type nodeDoc struct {
 	Role spec.Role `yaml:"role"`
 }
 
@@ -157,16 +157,16 @@ type clusterDoc struct {
 	Snapshots    map[string]int        `yaml:"snapshots"`
 }
 
-// base returns the temporary Spec without guests. It makes no template, which the user's guests would keep alive.
-func (m Model) base(hosts []string) document {
+// baseSpec returns the temporary Spec without guests. It makes no template, which the user's guests would keep alive.
+func (m Model) baseSpec(hosts []string) document {
 	sp := m.Spec
-	like := m.like()
+	like := m.modelGuest()
 	d := document{
 		APIVersion: spec.APIVersion, Name: spec.SelftestName, Protect: sp.Written("protect"), VMIDs: sp.Written("vmids"),
 		Networks: map[string]networkDoc{}, Hosts: map[string]*yaml.Node{}, Images: map[string]imageDoc{},
 		Defaults: defaultsDoc{
 			Image: like.Image, SSHKeys: like.SSHKeys, Firmware: like.Firmware, Machine: like.Machine, Timeouts: timeouts(like.Timeouts),
-			Disk: spec.FormatSize(m.disk()), Clone: spec.CloneOff, Backup: spec.BackupExclude,
+			Disk: spec.FormatSize(m.systemDiskSize()), Clone: spec.CloneOff, Backup: spec.BackupExclude,
 		},
 	}
 
@@ -176,7 +176,7 @@ func (m Model) base(hosts []string) document {
 	if cpu := like.Options["cpu"]; cpu != "" {
 		d.Defaults.Options = map[string]string{"cpu": cpu}
 	}
-	if name := m.network(); name != "" {
+	if name := m.networkName(); name != "" {
 		d.Defaults.Networks = []string{name}
 	}
 
@@ -205,8 +205,8 @@ func timeouts(t spec.Timeouts) map[string]string {
 	return all
 }
 
-// cluster returns the section k3s. Of the user's settings it has those that decide whether k3s can be fetched and fits the network.
-func (m Model) cluster(version string) *clusterDoc {
+// k3sSection returns the section k3s. Of the user's settings it has those that decide whether k3s can be fetched and fits the network.
+func (m Model) k3sSection(version string) *clusterDoc {
 	of := func(keys ...string) *yaml.Node { return m.Spec.Written(append([]string{"k3s"}, keys...)...) }
 	c := &clusterDoc{
 		Version: version, Source: of("source"), Registries: of("registries"), Env: of("env"), Snapshots: map[string]int{"every": 0},
@@ -234,9 +234,9 @@ func (m Model) diskGuest(host string) guestDoc {
 	return g
 }
 
-// member returns a guest of the cluster. The controller places it if host is empty.
-func member(role spec.Role, host string) guestDoc {
-	g := guestDoc{Host: host, CPUs: 1, Memory: spec.FormatSize(otherMemory), Keep: "0", K3s: &memberDoc{role}}
+// nodeGuest returns a guest of the cluster. The controller places it if host is empty.
+func nodeGuest(role spec.Role, host string) guestDoc {
+	g := guestDoc{Host: host, CPUs: 1, Memory: spec.FormatSize(otherMemory), Keep: "0", K3s: &nodeDoc{role}}
 	if role == spec.RoleServer {
 		g.CPUs = spec.DefaultCPUs
 		g.Memory = spec.FormatSize(serverMemory)

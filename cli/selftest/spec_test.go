@@ -34,15 +34,15 @@ k3s:
   config: {flannel-backend: none, cluster-cidr: 10.52.0.0/16, disable: [coredns]}
 `
 
-func TestTheTemporarySpecTakesOnlyWhatTheTestNeeds(t *testing.T) {
+func TestTemporarySpecTakesOnlyWhatTheTestNeeds(t *testing.T) {
 	users, faults := spec.Parse("homelab.yaml", []byte(usersSpec))
 	if len(faults) > 0 {
 		t.Fatalf("want a valid Spec, got %v", faults)
 	}
 
 	test := &Test{Model: Model{Spec: users, Written: users}}
-	test.layout = &Layout{base: test.Model.base([]string{"pve1", "pve2"})}
-	d := test.forCluster("v1.34.3+k3s1", []string{""}, []string{"pve2"})
+	test.layout = &Layout{base: test.Model.baseSpec([]string{"pve1", "pve2"})}
+	d := test.clusterSpec("v1.34.3+k3s1", []string{""}, []string{"pve2"})
 	d.Guests[guestName("disk", 1)] = test.Model.diskGuest("pve1")
 	text, err := yaml.Marshal(d)
 	if err != nil {
@@ -64,10 +64,10 @@ func TestTheTemporarySpecTakesOnlyWhatTheTestNeeds(t *testing.T) {
 	}
 }
 
-func TestAPlanThatChangesAGuestOfTheUserIsNotConfirmed(t *testing.T) {
+func TestPlanThatChangesAGuestOfTheUserIsNotConfirmed(t *testing.T) {
 	own := &homelabv1.Step{Guest: guestName("agent", 1)}
 	users := &homelabv1.Step{Guest: "photos"}
-	names, err := confirm(&homelabv1.Plan{Steps: []*homelabv1.Step{own, {}}, ByName: []string{spec.SelftestName}})
+	names, err := namesToConfirm(&homelabv1.Plan{Steps: []*homelabv1.Step{own, {}}, ByName: []string{spec.SelftestName}})
 	if err != nil {
 		t.Fatalf("confirm the test's own plan: %v", err)
 	}
@@ -79,7 +79,7 @@ func TestAPlanThatChangesAGuestOfTheUserIsNotConfirmed(t *testing.T) {
 		{Steps: []*homelabv1.Step{own, users}}, {ByName: []string{"photos"}},
 		{Next: &homelabv1.NextPart{Preview: &homelabv1.Plan{Steps: []*homelabv1.Step{users}}}},
 	} {
-		if _, err := confirm(p); err == nil || !strings.Contains(err.Error(), "would change photos") {
+		if _, err := namesToConfirm(p); err == nil || !strings.Contains(err.Error(), "would change photos") {
 			t.Errorf("confirm(%v) = %v, want a refusal that names photos", p, err)
 		}
 	}

@@ -37,7 +37,7 @@ func (t *Test) chooseVersions(ctx context.Context, to string) error {
 	case to != "" && !source.ReleaseBinary():
 		return fmt.Errorf("nothing was done: --to %s cannot work, because k3s.source of %s has only one version", to, t.Model.From)
 	case to != "":
-		return t.rehearse(ctx, users, to)
+		return t.setUpgradeTarget(ctx, users, to)
 	case !source.ReleaseBinary() || source.Images != "":
 		l.Skips[Upgrade] = "your k3s.source has only one version"
 		return nil
@@ -55,7 +55,7 @@ func (t *Test) chooseVersions(ctx context.Context, to string) error {
 	return ctx.Err()
 }
 
-func (t *Test) rehearse(ctx context.Context, users k3s.Version, to string) error {
+func (t *Test) setUpgradeTarget(ctx context.Context, users k3s.Version, to string) error {
 	next, err := t.release(ctx, to)
 	switch {
 	case err != nil:
@@ -76,12 +76,12 @@ func (t *Test) release(ctx context.Context, version string) (k3s.Version, error)
 	if !open {
 		return k3s.ParseVersion(version)
 	}
-	d := t.forCluster(string(channel), t.layout.usable()[:1], nil)
+	d := t.clusterSpec(string(channel), t.layout.usableHosts()[:1], nil)
 	resp, err := t.plan(ctx, request{spec: &d})
 	if err != nil {
 		return k3s.Version{}, err
 	}
-	return k3s.ParseVersion(chosen(resp.GetPlan(), "k3s", "", "version"))
+	return k3s.ParseVersion(assignedValue(resp.GetPlan(), "k3s", "", "version"))
 }
 
 // lookupFailure says why a channel has no release. If no host could ask, the second line has a host and its error.

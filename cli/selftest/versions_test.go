@@ -6,7 +6,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-func TestAFailedLookupOfK3sNamesTheHostAndItsError(t *testing.T) {
+func TestFailedLookupOfK3sNamesTheHostAndItsError(t *testing.T) {
 	const cause = "pve1: update.k3s.io: dial tcp: lookup update.k3s.io: no such host"
 
 	refused := errdefs.Errorf(errdefs.ErrRefused, "the channel is unknown\n  %s\n  try again later", cause)

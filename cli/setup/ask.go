@@ -31,7 +31,7 @@ func (f *fleetSetup) askMissing(cmd *cobra.Command, env *command.Env, controller
 
 	ctx := cmd.Context()
 	if f.fleet == "" {
-		err := ask(ctx, env, "Name of the new fleet ["+defaultFleet+"]: ", func(answer string) error {
+		err := askUntilValid(ctx, env, "Name of the new fleet ["+defaultFleet+"]: ", func(answer string) error {
 			f.fleet = cmp.Or(answer, defaultFleet)
 			return checkFleet(f.fleet)
 		})
@@ -49,7 +49,7 @@ func (f *fleetSetup) askMissing(cmd *cobra.Command, env *command.Env, controller
 		return nil // the API names a host for the controller
 	}
 
-	err := ask(ctx, env, "IP address of the Proxmox host that runs the controller: ", func(answer string) error {
+	err := askUntilValid(ctx, env, "IP address of the Proxmox host that runs the controller: ", func(answer string) error {
 		if answer == "" {
 			return errStop
 		}
@@ -67,7 +67,7 @@ func (f *fleetSetup) askMissing(cmd *cobra.Command, env *command.Env, controller
 
 	first := "root@" + f.address.String()
 	fmt.Fprintf(env.ErrOut, "hlctl can inspect your Proxmox hosts over SSH and write a Spec that fits them.\nNothing is changed on the hosts.\n")
-	return ask(ctx, env, "Hosts, separated by commas, or - for none ["+first+"]: ", func(answer string) error {
+	return askUntilValid(ctx, env, "Hosts, separated by commas, or - for none ["+first+"]: ", func(answer string) error {
 		from.targets = nil
 		if answer == "-" {
 			return nil
@@ -75,7 +75,7 @@ func (f *fleetSetup) askMissing(cmd *cobra.Command, env *command.Env, controller
 		for target := range strings.SplitSeq(cmp.Or(answer, first), ",") {
 			from.targets = append(from.targets, strings.TrimSpace(target))
 		}
-		return from.check()
+		return from.checkFlags()
 	})
 }
 
@@ -93,7 +93,7 @@ func (f *fleetSetup) parseControllerFlag(ctx context.Context, env *command.Env, 
 		fmt.Fprintln(env.ErrOut, "The controller is named root, which works as well as any other name.")
 		return nil
 	}
-	return ask(ctx, env, "Name of the controller ["+firstController+"]: ", func(answer string) error {
+	return askUntilValid(ctx, env, "Name of the controller ["+firstController+"]: ", func(answer string) error {
 		return f.parseController(cmp.Or(answer, firstController) + "@" + address)
 	})
 }
@@ -101,9 +101,9 @@ func (f *fleetSetup) parseControllerFlag(ctx context.Context, env *command.Env, 
 // errStop ends the questions.
 var errStop = errors.New("stop")
 
-// ask repeats a question until use accepts the answer. It gives up if use refuses an empty answer, because the
+// askUntilValid repeats a question until use accepts the answer. It gives up if use refuses an empty answer, because the
 // input may have ended.
-func ask(ctx context.Context, env *command.Env, question string, use func(answer string) error) error {
+func askUntilValid(ctx context.Context, env *command.Env, question string, use func(answer string) error) error {
 	for {
 		fmt.Fprint(env.ErrOut, question)
 		answer, err := env.ReadLine(ctx)

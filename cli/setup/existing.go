@@ -33,7 +33,7 @@ func (e Existing) Context(cl *client.Client, admin string, controllers []string)
 	for _, name := range []string{cl.Context, f.fleet} {
 		c, err := (&client.Client{Config: e.Config, Context: name}).LoadContext()
 		if err == nil && e.isTrustedBy(c) {
-			return c.Name(), errors.Join(e.repair(c, admin), client.SetControllers(c, controllers))
+			return c.Name(), errors.Join(e.repairContext(c, admin), client.SetControllers(c, controllers))
 		}
 	}
 
@@ -46,7 +46,7 @@ func (e Existing) Context(cl *client.Client, admin string, controllers []string)
 		return "", err
 	}
 
-	if err := e.repair(client.Context{CA: f.path("ca.pem"), Cert: f.path(admin + ".pem"), Key: f.path(admin + ".key")}, admin); err != nil {
+	if err := e.repairContext(client.Context{CA: f.path("ca.pem"), Cert: f.path(admin + ".pem"), Key: f.path(admin + ".key")}, admin); err != nil {
 		return "", err
 	}
 	return f.fleet, f.addContext(controllers)
@@ -59,8 +59,8 @@ func (e Existing) isTrustedBy(c client.Context) bool {
 	return e.Root.Key().RootAmong(roots) != nil
 }
 
-// repair gives a context the roots and a certificate, unless its own work.
-func (e Existing) repair(c client.Context, admin string) error {
+// repairContext gives a context the roots and a certificate, unless its own work.
+func (e Existing) repairContext(c client.Context, admin string) error {
 	if !e.isTrustedBy(c) {
 		if err := durable.Write(c.CA, e.Roots); err != nil {
 			return err
@@ -82,13 +82,13 @@ func (e Existing) repair(c client.Context, admin string) error {
 func (e Existing) Controller(c client.Context, name string, address netip.Addr, seeds []string, files map[string][]byte) (string, *pki.CA, error) {
 	f := &fleetSetup{fleet: e.Root.Fleet(), dir: filepath.Dir(c.Cert), controller: name, address: address, seeds: seeds}
 	now := time.Now()
-	if err := os.Rename(f.folder(), f.path("replaced-"+now.UTC().Format("20060102-150405.000-")+name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := os.Rename(f.controllerFolder(), f.path("replaced-"+now.UTC().Format("20060102-150405.000-")+name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return "", nil, err
 	}
 	files["ca.crt"] = e.Roots
 	if err := f.fillFolder(e.Root, files, now); err != nil {
 		return "", nil, err
 	}
-	issuing, err := pki.LoadCA(filepath.Join(f.folder(), "issuing-ca.pem"), filepath.Join(f.folder(), onhost.IssuingKey), nil)
-	return f.folder(), issuing, err
+	issuing, err := pki.LoadCA(filepath.Join(f.controllerFolder(), "issuing-ca.pem"), filepath.Join(f.controllerFolder(), onhost.IssuingKey), nil)
+	return f.controllerFolder(), issuing, err
 }

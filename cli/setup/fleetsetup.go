@@ -46,8 +46,8 @@ type fleetSetup struct {
 	missing   []pieceDoc
 }
 
-// pieces returns the files of an init, in the order of their creation.
-func (f *fleetSetup) pieces() []pieceDoc {
+// fileDocs returns the files of an init, in the order of their creation.
+func (f *fleetSetup) fileDocs() []pieceDoc {
 	return []pieceDoc{
 		{"the fleet key", f.path(trust.FleetKeyFile)},
 		{"the root certificate", f.path(trust.RootCertFile)},
@@ -55,14 +55,14 @@ func (f *fleetSetup) pieces() []pieceDoc {
 		{"your certificate", f.path(f.admin + ".pem")},
 		{"and its key", f.path(f.admin + ".key")},
 		{"the roots you trust", f.path("ca.pem")},
-		{"the controller's folder", f.folder()},
+		{"the controller's folder", f.controllerFolder()},
 		{"hlctl's context " + f.fleet, f.config},
 	}
 }
 
-// inspect makes the paths absolute, and finds the existing files. It refuses to change a context with the fleet's
+// inspectFiles makes the paths absolute, and finds the existing files. It refuses to change a context with the fleet's
 // name whose files are in another folder.
-func (f *fleetSetup) inspect() (err error) {
+func (f *fleetSetup) inspectFiles() (err error) {
 	if f.config, err = filepath.Abs(f.config); err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (f *fleetSetup) inspect() (err error) {
 
 	f.done = true
 	f.admin = strings.TrimSuffix(filepath.Base(ctx.Cert), ".pem")
-	for _, p := range f.pieces() {
+	for _, p := range f.fileDocs() {
 		is, err := trust.Exists(p.Path)
 		if err != nil {
 			return err
@@ -122,12 +122,12 @@ func (f *fleetSetup) inspect() (err error) {
 			f.missing = append(f.missing, p)
 		}
 	}
-	return f.lookAtRoot()
+	return f.inspectRootKey()
 }
 
 // certHasAddress reports whether the certificate in the controller's folder is for the requested address.
 func (f *fleetSetup) certHasAddress() (bool, error) {
-	data, err := textfile.ReadRaw(filepath.Join(f.folder(), "controller.crt"))
+	data, err := textfile.ReadRaw(filepath.Join(f.controllerFolder(), "controller.crt"))
 	if errors.Is(err, os.ErrNotExist) {
 		return false, nil
 	}
@@ -148,8 +148,8 @@ func (f *fleetSetup) readConfig() (client.Config, error) {
 	return c, err
 }
 
-// lookAtRoot finds out whether the root key exists and has a passphrase.
-func (f *fleetSetup) lookAtRoot() error {
+// inspectRootKey finds out whether the root key exists and has a passphrase.
+func (f *fleetSetup) inspectRootKey() error {
 	data, err := textfile.ReadRaw(f.path(trust.RootKeyFile))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -182,27 +182,27 @@ func (f *fleetSetup) createKeys(passphrase func() ([]byte, error), load func(cer
 			f.path(trust.RootCertFile), f.path(trust.FleetKeyFile), onhost.ControllerState, trust.FleetKeyFile)
 	}
 
-	if err := f.write("the fleet key", f.path(trust.FleetKeyFile), randomKey()); err != nil {
+	if err := f.writeIfMissing("the fleet key", f.path(trust.FleetKeyFile), randomKey()); err != nil {
 		return err
 	}
-	root, err := f.root(rootThere, passphrase, load)
+	root, err := f.loadOrCreateRoot(rootThere, passphrase, load)
 	if err != nil {
 		return err
 	}
-	if err := f.lookAtRoot(); err != nil {
+	if err := f.inspectRootKey(); err != nil {
 		return err
 	}
 
 	now := time.Now()
 	cert := f.path(f.admin + ".pem")
 	key := f.path(f.admin + ".key")
-	err = f.pair("your certificate", cert, key, func() (*pki.Pair, error) {
+	err = f.ensureKeyPair("your certificate", cert, key, func() (*pki.Pair, error) {
 		return root.Issue(pki.Identity{Role: pki.RoleAdmin, Name: f.admin}, trust.AdminLife, now)
 	})
 	if err != nil {
 		return err
 	}
-	if err := f.write("the roots you trust", f.path("ca.pem"), root.Cert()); err != nil {
+	if err := f.writeIfMissing("the roots you trust", f.path("ca.pem"), root.Cert()); err != nil {
 		return err
 	}
 
@@ -222,7 +222,7 @@ func (f *fleetSetup) createKeys(passphrase func() ([]byte, error), load func(cer
 	return f.addContext([]string{netip.AddrPortFrom(f.address, client.ControllerPort).String()})
 }
 
-func (f *fleetSetup) root(there bool, passphrase func() ([]byte, error), load func(cert, key string) (*pki.CA, error)) (*pki.CA, error) {
+func (f *fleetSetup) loadOrCreateRoot(there bool, passphrase func() ([]byte, error), load func(cert, key string) (*pki.CA, error)) (*pki.CA, error) {
 	cert := f.path(trust.RootCertFile)
 	key := f.path(trust.RootKeyFile)
 	if there {
@@ -261,7 +261,7 @@ func (f *fleetSetup) root(there bool, passphrase func() ([]byte, error), load fu
 
 // fillFolder creates the files for the controller's host, under the names that the package's configuration uses.
 func (f *fleetSetup) fillFolder(root *pki.CA, files map[string][]byte, now time.Time) error {
-	dir := f.folder()
+	dir := f.controllerFolder()
 	in := func(name string) string { return filepath.Join(dir, name) }
 	there, err := trust.Exists(dir)
 	if err != nil {
@@ -273,7 +273,7 @@ func (f *fleetSetup) fillFolder(root *pki.CA, files map[string][]byte, now time.
 
 	part := &fleetSetup{} // the output lists the folder, and not each file
 	var issuing *pki.CA
-	err = part.pair("", in("issuing-ca.pem"), in("issuing-ca.key"), func() (*pki.Pair, error) {
+	err = part.ensureKeyPair("", in("issuing-ca.pem"), in("issuing-ca.key"), func() (*pki.Pair, error) {
 		var err error
 		if issuing, err = root.NewIssuing(f.controller, trust.IssuingLife, now); err != nil {
 			return nil, err
@@ -287,7 +287,7 @@ func (f *fleetSetup) fillFolder(root *pki.CA, files map[string][]byte, now time.
 		return err
 	}
 
-	err = part.pair("", in("controller.crt"), in("controller.key"), func() (*pki.Pair, error) {
+	err = part.ensureKeyPair("", in("controller.crt"), in("controller.key"), func() (*pki.Pair, error) {
 		key, err := pki.LoadOrCreateKey(in("controller.key"))
 		if err != nil {
 			return nil, err
@@ -310,7 +310,7 @@ func (f *fleetSetup) fillFolder(root *pki.CA, files map[string][]byte, now time.
 
 	files["controller.yaml"] = f.controllerConfig()
 	for name, data := range files {
-		if err := part.write("", in(name), data); err != nil {
+		if err := part.writeIfMissing("", in(name), data); err != nil {
 			return err
 		}
 	}
@@ -395,9 +395,9 @@ func (f *fleetSetup) addContext(controllers []string) error {
 	return durable.Rewrite(f.config, data)
 }
 
-// pair creates a certificate with its key, unless the certificate exists. make may write both files itself, and
+// ensureKeyPair creates a certificate with its key, unless the certificate exists. make may write both files itself, and
 // then returns nil.
-func (f *fleetSetup) pair(what, cert, key string, make func() (*pki.Pair, error)) error {
+func (f *fleetSetup) ensureKeyPair(what, cert, key string, make func() (*pki.Pair, error)) error {
 	is, err := trust.Exists(cert)
 	if err != nil {
 		return err
@@ -420,8 +420,8 @@ func (f *fleetSetup) pair(what, cert, key string, make func() (*pki.Pair, error)
 	return nil
 }
 
-// write creates a file with mode 0600, unless it exists.
-func (f *fleetSetup) write(what, path string, data []byte) error {
+// writeIfMissing creates a file with mode 0600, unless it exists.
+func (f *fleetSetup) writeIfMissing(what, path string, data []byte) error {
 	is, err := trust.Exists(path)
 	if err != nil {
 		return err

@@ -35,7 +35,7 @@ type skippedDoc struct {
 
 func (f *fromHosts) doc() (hosts []discoveredDoc, skipped []skippedDoc) {
 	for _, h := range f.found.List() {
-		one := discoveredDoc{Name: h.Name, Target: h.Target, Version: h.GetPveVersion(), CPUs: int(h.GetCpus()), MemoryBytes: h.GetMemoryBytes(), Lacks: terminal.List(lacks(h))}
+		one := discoveredDoc{Name: h.Name, Target: h.Target, Version: h.GetPveVersion(), CPUs: int(h.GetCpus()), MemoryBytes: h.GetMemoryBytes(), Lacks: terminal.List(missingRequirements(h))}
 		if !h.Hidden.Guests {
 			one.Guests = new(len(h.GetVms()))
 			one.Containers = new(len(h.Containers))
@@ -54,8 +54,8 @@ func (f *fromHosts) doc() (hosts []discoveredDoc, skipped []skippedDoc) {
 	return terminal.List(hosts), terminal.List(skipped)
 }
 
-// lacks returns what a host is known to lack for running guests.
-func lacks(h *firstspec.Host) (all []string) {
+// missingRequirements returns what a host is known to lack for running guests.
+func missingRequirements(h *firstspec.Host) (all []string) {
 	note := func(missing bool, text string) {
 		if missing {
 			all = append(all, text)
@@ -124,7 +124,7 @@ func showHost(env *command.Env, h *firstspec.Host) {
 		env.Printf("    VM %-5d %-24s %s, %s, %s\n", vm.GetVmid(), vm.GetName(), stateOf(vm), terminal.Plural(int(vm.GetCpus()), "CPU", "CPUs"), human.Size(vm.GetMemoryBytes()))
 	}
 
-	missing := lacks(h)
+	missing := missingRequirements(h)
 	for _, text := range missing {
 		env.Printf("    needs %s\n", strings.ReplaceAll(text, "\n", "\n      "))
 	}

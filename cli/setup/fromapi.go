@@ -13,10 +13,10 @@ import (
 	"github.com/homeiac/homelab/cli/fromapi"
 )
 
-// read inspects the hosts that the flags name, if any.
-func (f *fromHosts) read(ctx context.Context, env *command.Env, d *firstspec.Dotenv) (err error) {
+// readHosts inspects the hosts that the flags name, if any.
+func (f *fromHosts) readHosts(ctx context.Context, env *command.Env, d *firstspec.Dotenv) (err error) {
 	if f.api.URL == "" {
-		f.found, err = f.look(ctx, d, func(text string) { fmt.Fprintln(env.ErrOut, text) })
+		f.found, err = f.inspectHosts(ctx, d, func(text string) { fmt.Fprintln(env.ErrOut, text) })
 		return err
 	}
 
@@ -32,7 +32,7 @@ func (f *fromHosts) read(ctx context.Context, env *command.Env, d *firstspec.Dot
 	if wrong := f.found.Duplicates(); len(wrong) > 0 {
 		return errors.Join(wrong...)
 	}
-	return f.probe(ctx, d, f.found)
+	return f.probeKubeAPI(ctx, d, f.found)
 }
 
 // foundIn gives each node an address and an SSH login. It prefers addresses in the network in which hlctl reached

@@ -133,7 +133,7 @@ func TestATokenAndRootWriteTheSameSpec(t *testing.T) {
 	}
 }
 
-func TestWhatATokenCannotSeeIsUnknown(t *testing.T) {
+func TestFactsHiddenFromATokenAreUnknown(t *testing.T) {
 	v := newVisitor(t, "")
 	v.init(1, "pveum acl modify / --users homelab@pve --tokens 'homelab@pve!look' --roles PVEAuditor")
 	if made := slices.Collect(maps.Keys(v.files())); !slices.Equal(made, []string{"conf/known_certificates"}) {
@@ -160,7 +160,7 @@ func TestWhatATokenCannotSeeIsUnknown(t *testing.T) {
 	clitest.Contains(t, got.Out, `"guests": null`)
 }
 
-func TestAnOfflineNodeIsLeftOutOfTheSpec(t *testing.T) {
+func TestSpecSkipsAnOfflineNode(t *testing.T) {
 	v := newVisitor(t, "PVEAuditor")
 	v.must(node.SetMembers(v.hosts[0].pve.Pmxcfs(), map[string]bool{"pve1": true, "pve2": false, "pve3": true}, true))
 	got, text := v.init(3, "skipped pve2: the host is offline", "-o", "json")
@@ -176,7 +176,7 @@ func TestAnOfflineNodeIsLeftOutOfTheSpec(t *testing.T) {
 	clitest.Contains(t, text, "# pve2 is in the same Proxmox cluster")
 }
 
-func TestTheTokenComesFromAFileOrAVariableAndNeverFromAnArgument(t *testing.T) {
+func TestTokenComesFromAFileOrAVariableAndNeverFromAnArgument(t *testing.T) {
 	v := newVisitor(t, "PVEAuditor")
 	t.Setenv(fromapi.TokenVariable, "")
 	v.init(1, "pveum user token add homelab@pve look --privsep 0")
@@ -196,7 +196,7 @@ func TestInitSaysWhatAHostLacks(t *testing.T) {
 	h := &discover.Host{Machine: "aarch64", NoKVM: true, NoQuorum: true, Observation: &homelabv1.Observation{
 		PveVersion: "8.3.5", Storages: []*homelabv1.Storage{{Name: "local", Type: "dir", Active: fact.Yes(""), Content: []string{"iso"}}},
 	}}
-	got := lacks(&firstspec.Host{Host: h})
+	got := missingRequirements(&firstspec.Host{Host: h})
 	for i, want := range []string{"8.4 or later", "amd64", "virtualization", "quorum", "bridge", "VM disks"} {
 		if i >= len(got) || !strings.Contains(got[i], want) {
 			t.Fatalf("lacks = %q, want %q at index %d", got, want, i)

@@ -57,7 +57,7 @@ const (
 	parallelHosts  = 8
 )
 
-func (f *fromHosts) check() error {
+func (f *fromHosts) checkFlags() error {
 	switch {
 	case f.api.URL == "":
 	case len(f.targets) > 0:
@@ -82,8 +82,8 @@ func (f *fromHosts) check() error {
 	return nil
 }
 
-// look inspects all hosts. It fails if any host fails, because a Spec without that host would look complete.
-func (f *fromHosts) look(ctx context.Context, d *firstspec.Dotenv, progress func(string)) (*firstspec.Found, error) {
+// inspectHosts inspects all hosts. It fails if any host fails, because a Spec without that host would look complete.
+func (f *fromHosts) inspectHosts(ctx context.Context, d *firstspec.Dotenv, progress func(string)) (*firstspec.Found, error) {
 	if len(f.targets) == 0 {
 		return nil, nil
 	}
@@ -136,11 +136,11 @@ func (f *fromHosts) look(ctx context.Context, d *firstspec.Dotenv, progress func
 	for _, h := range all.Hosts {
 		h.ChooseAddress()
 	}
-	return all, f.probe(ctx, d, all)
+	return all, f.probeKubeAPI(ctx, d, all)
 }
 
-// probe finds out which known addresses answer on the port of the Kubernetes API.
-func (f *fromHosts) probe(ctx context.Context, d *firstspec.Dotenv, all *firstspec.Found) error {
+// probeKubeAPI finds out which known addresses answer on the port of the Kubernetes API.
+func (f *fromHosts) probeKubeAPI(ctx context.Context, d *firstspec.Dotenv, all *firstspec.Found) error {
 	asked := all.GuestAddresses()
 	if server, err := netip.ParseAddr(d.Values["K3S_EXISTING_NODE_IP"]); err == nil && server.Zone() == "" {
 		asked = append([]netip.Addr{server}, asked...)
@@ -171,9 +171,9 @@ func (f *fromHosts) inspectAll(ctx context.Context, shells []rootShell, all *fir
 	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }
 
-// toAdd returns the arguments for hosts add, with the first controller's host first. It returns "" if that host was
+// hostsAddArgs returns the arguments for hosts add, with the first controller's host first. It returns "" if that host was
 // not inspected.
-func (f *fromHosts) toAdd(controller netip.Addr) string {
+func (f *fromHosts) hostsAddArgs(controller netip.Addr) string {
 	first := -1
 	var targets []string
 	for i, h := range f.found.List() {

@@ -81,15 +81,15 @@ func readScene(archive *txtar.Archive) *scene {
 func (s *scene) text(t testing.TB) []byte {
 	t.Helper()
 	d := firstspec.ParseDotenv(s.env)
-	f, err := s.from.look(t.Context(), d, func(string) {})
+	f, err := s.from.inspectHosts(t.Context(), d, func(string) {})
 	if err != nil {
 		return nil
 	}
 	return firstspec.Make("home", d, f)
 }
 
-// takeIn returns the Spec after uncommenting a section, and the comments that follow a key.
-func takeIn(text []byte, sections ...string) []byte {
+// uncommentSection returns the Spec after uncommenting a section, and the comments that follow a key.
+func uncommentSection(text []byte, sections ...string) []byte {
 	var b bytes.Buffer
 	in := false
 	for line := range strings.Lines(string(text)) {
@@ -122,7 +122,7 @@ func TestDiscoveredGuestsAreValidOnceUncommented(t *testing.T) {
 	s.env = nil
 	delete(s.hosts["root@still-fawn"], "cat /etc/pve/nodes/still-fawn/qemu-server/108.conf") // it needs a subnet that only a person knows
 
-	text := string(takeIn(s.text(t), "guests:"))
+	text := string(uncommentSection(s.text(t), "guests:"))
 	got, faults := spec.Parse("homelab.yaml", []byte(text))
 	if len(faults) > 0 {
 		t.Fatalf("want a valid Spec, got %v\n%s", faults, text)
@@ -170,7 +170,7 @@ func TestInitAndImportWriteAVMAlike(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	found, err := readScene(archive).from.look(t.Context(), &firstspec.Dotenv{}, func(string) {})
+	found, err := readScene(archive).from.inspectHosts(t.Context(), &firstspec.Dotenv{}, func(string) {})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,7 +191,7 @@ func TestInitAndImportWriteAVMAlike(t *testing.T) {
 	}
 
 	var ofInit struct{ Guests map[string]any }
-	if err := yaml.Unmarshal(takeIn(file.Text, "#"), &ofInit); err != nil {
+	if err := yaml.Unmarshal(uncommentSection(file.Text, "#"), &ofInit); err != nil {
 		t.Fatal(err)
 	}
 	for _, g := range im.Guests {
@@ -242,11 +242,11 @@ func FuzzFromHosts(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, data []byte) {
 		s := readScene(txtar.Parse(data))
-		if len(s.from.targets) == 0 || s.from.check() != nil {
+		if len(s.from.targets) == 0 || s.from.checkFlags() != nil {
 			return
 		}
 		d := firstspec.ParseDotenv(s.env)
-		found, err := s.from.look(t.Context(), d, func(string) {})
+		found, err := s.from.inspectHosts(t.Context(), d, func(string) {})
 		if err != nil {
 			if i := strings.IndexFunc(err.Error(), func(r rune) bool { return r != '\n' && (r < ' ' || r == 0x7f) }); i >= 0 {
 				t.Fatalf("error = %q, want no control character in it", err)
@@ -289,7 +289,7 @@ func FuzzFromHosts(f *testing.F) {
 			Hosts  map[string]any
 			K3s    map[string]any
 		}
-		if err := yaml.Unmarshal(takeIn(text, "hosts:", "guests:", "k3s:", "worker:"), &taken); err != nil {
+		if err := yaml.Unmarshal(uncommentSection(text, "hosts:", "guests:", "k3s:", "worker:"), &taken); err != nil {
 			t.Fatalf("taken in: %v\n%s", err, text)
 		}
 

@@ -89,7 +89,7 @@ See docs/reference/existing.md. Unknown keys are neither shown nor written.`,
 				}
 			}
 
-			if err := from.check(); err != nil {
+			if err := from.checkFlags(); err != nil {
 				return err
 			}
 			from.options = env.SSHOptions(login)
@@ -143,7 +143,7 @@ func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphras
 		if !d.Understood() {
 			return fmt.Errorf("%s has no key that hlctl init knows, so nothing was created%s\n"+
 				"  it needs lines such as NODE_1=pve1; docs/reference/existing.md lists all keys\n"+
-				"  to continue without the file, omit --from-env", envFile, notKeyValue(d.Unread))
+				"  to continue without the file, omit --from-env", envFile, unreadableLineText(d.Unread))
 		}
 	}
 
@@ -151,7 +151,7 @@ func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphras
 	if err != nil {
 		return err
 	}
-	if err := f.look(ctx, env, d, from, there); err != nil {
+	if err := f.inspectFilesAndHosts(ctx, env, d, from, there); err != nil {
 		return err
 	}
 	text := firstspec.Make(f.fleet, d, from.found)
@@ -167,17 +167,17 @@ func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphras
 		}
 	}
 	if !there {
-		if err := f.write("its JSON Schema", filepath.Join(filepath.Dir(f.spec), firstspec.SchemaFile), spec.JSONSchema()); err != nil {
+		if err := f.writeIfMissing("its JSON Schema", filepath.Join(filepath.Dir(f.spec), firstspec.SchemaFile), spec.JSONSchema()); err != nil {
 			return err
 		}
 	}
-	if err := f.write("the Spec", f.spec, text); err != nil {
+	if err := f.writeIfMissing("the Spec", f.spec, text); err != nil {
 		return err
 	}
 
 	doc := f.doc()
 	doc.Hosts, doc.Skipped = from.doc()
-	err = env.Print(doc, func() { showFleetSetup(env, f, ignoredOf(d, envFile, f.spec, there), from) })
+	err = env.Print(doc, func() { showFleetSetup(env, f, ignoredEnvNotes(d, envFile, f.spec, there), from) })
 	if err == nil && from.cluster != nil && from.cluster.Partial() {
 		fmt.Fprintln(env.ErrOut, "\nPartial: see the messages at the top. For a complete Spec, fix those problems\nand run this command again with --out FILE.")
 		return &exit.Error{Code: exit.Partial}
@@ -185,31 +185,31 @@ func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphras
 	return err
 }
 
-// look inspects the files of an earlier init, and then the hosts, unless the Spec exists. If the controller's place
+// inspectFilesAndHosts inspects the files of an earlier init, and then the hosts, unless the Spec exists. If the controller's place
 // is not known, the hosts come first.
-func (f *fleetSetup) look(ctx context.Context, env *command.Env, d *firstspec.Dotenv, from *fromHosts, specExists bool) error {
+func (f *fleetSetup) inspectFilesAndHosts(ctx context.Context, env *command.Env, d *firstspec.Dotenv, from *fromHosts, specExists bool) error {
 	if f.controller == "" {
-		if err := from.read(ctx, env, d); err != nil {
+		if err := from.readHosts(ctx, env, d); err != nil {
 			return err
 		}
 		if err := f.placeController(from); err != nil {
 			return err
 		}
-		return f.inspect()
+		return f.inspectFiles()
 	}
 
-	if err := f.inspect(); err != nil {
+	if err := f.inspectFiles(); err != nil {
 		return err
 	}
 	from.unasked = specExists && (len(from.targets) > 0 || from.api.URL != "")
 	if from.unasked {
 		return nil
 	}
-	return from.read(ctx, env, d)
+	return from.readHosts(ctx, env, d)
 }
 
-// notKeyValue names the first line of a .env file that could not be read.
-func notKeyValue(unread []int) string {
+// unreadableLineText names the first line of a .env file that could not be read.
+func unreadableLineText(unread []int) string {
 	if len(unread) == 0 {
 		return ""
 	}
@@ -242,8 +242,8 @@ func (f *fleetSetup) doc() fleetSetupDoc {
 	}
 }
 
-// ignoredOf says what of a .env file is not in the Spec. It shows no value and no unknown key: they may be secrets.
-func ignoredOf(d *firstspec.Dotenv, envFile, specFile string, specKept bool) []string {
+// ignoredEnvNotes says what of a .env file is not in the Spec. It shows no value and no unknown key: they may be secrets.
+func ignoredEnvNotes(d *firstspec.Dotenv, envFile, specFile string, specKept bool) []string {
 	if envFile != "" && specKept {
 		return []string{fmt.Sprintf("Ignored %s, because %s exists. To write another Spec, add --out FILE.", envFile, specFile)}
 	}
@@ -296,10 +296,10 @@ The fleet key proves which VMs are yours, and cannot be replaced:
 	}
 
 	fmt.Fprint(env.Out, "\nNext (docs/guide/quick-start.md explains each command):\n")
-	switch hosts := from.toAdd(f.address); {
+	switch hosts := from.hostsAddArgs(f.address); {
 	case hosts != "":
 		env.Printf("  hlctl hosts add %s\n", hosts)
-	case slices.ContainsFunc(f.missing, func(p pieceDoc) bool { return p.Path == f.folder() }):
+	case slices.ContainsFunc(f.missing, func(p pieceDoc) bool { return p.Path == f.controllerFolder() }):
 		env.Println("  hlctl hosts add root@HOST   for each host")
 		env.Println("  hlctl recover root@HOST     if the controller is lost")
 	default:
@@ -311,5 +311,5 @@ The fleet key proves which VMs are yours, and cannot be replaced:
 
 func (f *fleetSetup) path(name string) string { return filepath.Join(f.dir, name) }
 
-// folder returns the folder with the files for the controller's host.
-func (f *fleetSetup) folder() string { return f.path("controller-" + f.controller) }
+// controllerFolder returns the folder with the files for the controller's host.
+func (f *fleetSetup) controllerFolder() string { return f.path("controller-" + f.controller) }

@@ -283,7 +283,7 @@ func TestOnATerminalInitAsksForWhatItNeeds(t *testing.T) {
 }
 
 // An empty Spec would look as if the file had been used.
-func TestAnEnvFileOfWhichNothingIsUnderstoodMakesNoSpec(t *testing.T) {
+func TestUnrecognisedEnvFileMakesNoSpec(t *testing.T) {
 	for text, says := range map[string]string{
 		"": "no key that hlctl init knows, so nothing was created\n", "API_TOKEN=hunter2\nNODE_1=\n": "nothing was created\n",
 		"# hosts\nNODE_1 - pve1\n": "(line 2 is not KEY=VALUE)",
@@ -300,7 +300,7 @@ func TestAnEnvFileOfWhichNothingIsUnderstoodMakesNoSpec(t *testing.T) {
 }
 
 // What Windows PowerShell writes into a file has a mark in front, which nobody types.
-func TestAPassphraseThatNobodyCouldTypeIsRefused(t *testing.T) {
+func TestUntypablePassphraseIsRefused(t *testing.T) {
 	for _, text := range []string{"\xff\xfea\x00\n\x00", "\xef\xbb\xbfhorse\n", "h\xfcrse\n"} {
 		f := newBeginner(t)
 		write(t, "pass", text)
@@ -309,7 +309,7 @@ func TestAPassphraseThatNobodyCouldTypeIsRefused(t *testing.T) {
 	}
 }
 
-func TestNothingOfASecretInAnEnvFileIsShown(t *testing.T) {
+func TestSecretsInAnEnvFileAreNeverShown(t *testing.T) {
 	f := newBeginner(t)
 	write(t, ".env", "NODE_1=pve\nAPI_TOKEN=hunter2\nhunter2\nNODE_2=hunter2!\nHUNTER2=x\n")
 	for _, format := range []string{"table", "json"} {

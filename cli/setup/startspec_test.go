@@ -23,7 +23,7 @@ func TestSpecFromAnEnvFileMatchesTheGoldens(t *testing.T) {
 	})
 }
 
-func TestADotenvFileIsReadAndNotRun(t *testing.T) {
+func TestDotenvFileIsReadAndNotRun(t *testing.T) {
 	for _, c := range []struct {
 		text, key, want string
 		unread          []int
@@ -98,7 +98,7 @@ func TestDroppedKeysOfADotenvAreNamed(t *testing.T) {
 	const want = `Ignored 1 unknown key in .env.
 Not imported from .env, or only in part: CLOUD_USER, MEMORY_RATIO_1, NETWORK_IFACES_1, NODE_2, STORAGE_3.
 See the comments in homelab.yaml.`
-	if got := strings.Join(ignoredOf(d, ".env", "homelab.yaml", false), "\n"); got != want {
+	if got := strings.Join(ignoredEnvNotes(d, ".env", "homelab.yaml", false), "\n"); got != want {
 		t.Errorf("ignoredOf = %q, want %q", got, want)
 	}
 }

@@ -82,7 +82,7 @@ func (pr Printer) showBlock(b block) {
 
 	before := pr.changeLines(first)
 	after := ""
-	followBoot := stepOf(first.steps, homelabv1.Action_ACTION_CREATE) != nil && first.onlySetsUp()
+	followBoot := firstStepWith(first.steps, homelabv1.Action_ACTION_CREATE) != nil && first.onlySetsUp()
 	if followBoot || first.changesLast {
 		before, after = "", before
 	}
@@ -121,7 +121,7 @@ func (b block) heading(columns int) string {
 		}
 		items = append(items, item)
 	}
-	if b.takesTurns() {
+	if b.isSequential() {
 		items = append(items, "(one at a time, in this order)")
 	}
 
@@ -136,10 +136,10 @@ func (b block) heading(columns int) string {
 	return strings.Join(rows, "\n")
 }
 
-// takesTurns reports whether each guest is interrupted only after the last step of the guest before it.
-func (b block) takesTurns() bool {
+// isSequential reports whether each guest is interrupted only after the last step of the guest before it.
+func (b block) isSequential() bool {
 	for i, g := range b[1:] {
-		turn := slices.IndexFunc(g.steps, disrupts)
+		turn := slices.IndexFunc(g.steps, isDisruptive)
 		before := b[i].steps
 		if turn < 0 || len(before) == 0 || !slices.ContainsFunc(g.steps[:turn+1], func(s *homelabv1.Step) bool {
 			return slices.Contains(s.GetAfter(), before[len(before)-1].GetId())
@@ -150,7 +150,7 @@ func (b block) takesTurns() bool {
 	return true
 }
 
-func disrupts(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Disruptive }
+func isDisruptive(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Disruptive }
 
 // slots aligns the lines of all guests by their mark and word. The lines of each guest keep their order.
 func (b block) slots(linesOf func(*group) []line) []slot {
@@ -227,18 +227,18 @@ func (pr Printer) showLine(l line) {
 		pr.Printf("      %-11s %s\n", l.word, pr.Beside(l.text, l.lost, terminal.Red, 18, 18))
 		return
 	}
-	pr.sentence(l.mark, l.word, l.colour, l.text, l.lost)
+	pr.printSentence(l.mark, l.word, l.colour, l.text, l.lost)
 }
 
-// omits reports whether a plan leaves out a step, because the guest's effect implies it.
-func (pr Printer) omits(g *group, s *homelabv1.Step) bool {
+// omitsStep reports whether a plan leaves out a step, because the guest's effect implies it.
+func (pr Printer) omitsStep(g *group, s *homelabv1.Step) bool {
 	switch {
-	case pr.verbose, !action.Of(s.GetAction()).Routine, s == leading(g.steps, g.effect), Destroys(s):
+	case pr.verbose, !action.Of(s.GetAction()).Routine, s == leadingStep(g.steps, g.effect), Destroys(s):
 		return false
 	case s.GetAction() == homelabv1.Action_ACTION_START: // after other effects, the VM might as well stay stopped
 		return g.effect == words.Restart || g.effect == words.Recreate || g.effect == creation
 	case s.GetAction() == homelabv1.Action_ACTION_JOIN: // a real join changes the cluster
-		return !g.effect.Chain && slices.ContainsFunc(g.steps, staysMember)
+		return !g.effect.Chain && slices.ContainsFunc(g.steps, staysInCluster)
 	}
 	return true
 }
@@ -251,16 +251,16 @@ func (pr Printer) stepLines(g *group) []line {
 	}
 
 	var lines []line
-	first := slices.Index(g.steps, leading(g.steps, d))
+	first := slices.Index(g.steps, leadingStep(g.steps, d))
 	for i, s := range g.steps {
-		if pr.omits(g, s) {
+		if pr.omitsStep(g, s) {
 			continue
 		}
 
-		l := line{word: words.StepName(s), text: s.GetReason(), lost: loss(s), late: i > first}
+		l := line{word: words.StepName(s), text: s.GetReason(), lost: lossText(s), late: i > first}
 		if s.GetIfRebootNeeded() { // one line stands for the whole restart
 			l.word = words.Restart.Word
-			if s != stopOf(g.steps) {
+			if s != stopStep(g.steps) {
 				continue
 			}
 		}

@@ -13,9 +13,9 @@ import (
 	"github.com/homeiac/homelab/internal/setting"
 )
 
-// takeChanges collects the changed settings, which get lines of their own, and drops their steps. It keeps a step
+// extractChanges collects the changed settings, which get lines of their own, and drops their steps. It keeps a step
 // that names no settings, or that restarts something.
-func (g *group) takeChanges() {
+func (g *group) extractChanges() {
 	first := slices.IndexFunc(g.steps, func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_CHANGE })
 	g.changesLast = first > 0 && len(g.steps[first].GetDespite()) > 0
 
@@ -32,8 +32,8 @@ func (g *group) takeChanges() {
 	})
 }
 
-// countChanged counts the guests that get new settings, except those that are counted as updates of k3s.
-func countChanged(all []*group) int {
+// countChangedGuests counts the guests that get new settings, except those that are counted as updates of k3s.
+func countChangedGuests(all []*group) int {
 	n := 0
 	for _, g := range all {
 		if newSettings := len(g.changes) > 0 && g.effect != updating && !g.onlySetsUp(); newSettings || g.effect == changing {
@@ -84,7 +84,7 @@ func (pr Printer) changeLines(g *group) string {
 			text = pr.Wrap(change+" ("+cost+")", markWidth)
 		}
 
-		b.WriteString(pr.marked(mark, word, colourOf(changing), text))
+		b.WriteString(pr.markedLine(mark, word, colourOf(changing), text))
 		mark = " "
 		word = ""
 	}
@@ -102,7 +102,7 @@ func costOf(c *homelabv1.Change, g *group) (text, colour string) {
 
 // reason returns the reason of an effect. It does not repeat the new settings that cause a restart.
 func (g *group) reason(d *words.Effect) string {
-	first := leading(g.steps, d)
+	first := leadingStep(g.steps, d)
 	if action.Upgrades(first.GetChanges()) {
 		return "installs the new version"
 	}

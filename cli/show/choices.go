@@ -115,8 +115,8 @@ func shortNames(names []string) string {
 	return strings.Join(parts, ", ")
 }
 
-// showChoices prints what a plan chooses for the keys that its Spec leaves open.
-func (pr Printer) showChoices(choices []*homelabv1.Choice) {
+// showAssignedValues prints what a plan chooses for the keys that its Spec leaves open.
+func (pr Printer) showAssignedValues(choices []*homelabv1.Choice) {
 	const indent = 16 // where the text of a step begins
 	if len(choices) == 0 {
 		return

@@ -83,7 +83,7 @@ func (pr Printer) showImages(all []*homelabv1.Step) {
 
 		for _, l := range lines {
 			d := words.OfAction(l.action)
-			pr.sentence(d.Mark, action.Name(l.action), colourOf(d), l.text(), "")
+			pr.printSentence(d.Mark, action.Name(l.action), colourOf(d), l.text(), "")
 		}
 	}
 }
@@ -121,8 +121,8 @@ func (l imageLine) text() string {
 	return human.Join(": ", human.Join(" ", l.about, "on "+human.Enumerate(l.hosts)), l.reason)
 }
 
-// imageSums returns the parts of a plan's summary about images: the removals, and the additions.
-func imageSums(steps []*homelabv1.Step) (away, had []string) {
+// imageSummary returns the parts of a plan's summary about images: the removals, and the additions.
+func imageSummary(steps []*homelabv1.Step) (away, had []string) {
 	fetched := map[string]bool{}
 	var templates, gone, files int
 	for _, s := range steps {

@@ -36,7 +36,7 @@ func (l *Lines) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for step := range l.delayed {
-		l.drop(step)
+		l.cancelDelayedProgress(step)
 	}
 }
 
@@ -47,16 +47,16 @@ func (l *Lines) Event(e *homelabv1.Event, changed bool) {
 
 	switch e.GetKind() {
 	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:
-		l.progress(e)
+		l.printProgress(e)
 		return
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
 		l.throttle.Begin(e)
-		if l.quiet(l.Story.steps[e.GetStep()]) {
-			l.progress(e)
+		if l.isQuietStep(l.Story.steps[e.GetStep()]) {
+			l.printProgress(e)
 			return
 		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_DONE, homelabv1.EventKind_EVENT_KIND_STEP_FAILED, homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
-		l.drop(e.GetStep())
+		l.cancelDelayedProgress(e.GetStep())
 	}
 
 	if word, text := l.line(e, changed); word != "" {
@@ -67,22 +67,22 @@ func (l *Lines) Event(e *homelabv1.Event, changed bool) {
 	}
 }
 
-// quiet reports whether a step gets a line only if it fails or lasts long.
-func (l *Lines) quiet(step *homelabv1.Step) bool {
+// isQuietStep reports whether a step gets a line only if it fails or lasts long.
+func (l *Lines) isQuietStep(step *homelabv1.Step) bool {
 	preparesGuest := step.GetAction() == homelabv1.Action_ACTION_TEMPLATE || step.GetAction() == homelabv1.Action_ACTION_ALLOW
-	routine := step.GetGuest() != "" || preparesGuest || downloads(step.GetAction())
+	routine := step.GetGuest() != "" || preparesGuest || isDownload(step.GetAction())
 	return routine && !l.Printer.verbose && !Destroys(step)
 }
 
 // longStep is how long a quiet step runs before it gets a line, and the minimum time between its lines.
 const longStep = 30 * time.Second
 
-// progress prints what a step is doing, if that is new. A text that comes too early is printed later unless another
+// printProgress prints what a step is doing, if that is new. A text that comes too early is printed later unless another
 // replaces it, because a step that is stuck may send nothing more.
-func (l *Lines) progress(e *homelabv1.Event) {
+func (l *Lines) printProgress(e *homelabv1.Event) {
 	id := e.GetStep()
 	step := l.Story.steps[e.GetStep()]
-	word := cmp.Or(e.GetPhase(), wordsOf(step).Phase) + about(step)
+	word := cmp.Or(e.GetPhase(), actionInfo(step).Phase) + imageSuffix(step)
 	state := withoutDurations(word + e.GetText())
 	say := func(e *homelabv1.Event) {
 		l.said[id] = state
@@ -90,10 +90,10 @@ func (l *Lines) progress(e *homelabv1.Event) {
 		l.print(e, word, e.GetText())
 	}
 
-	l.drop(id)
+	l.cancelDelayedProgress(id)
 	wait := l.throttle.Left(e)
-	if l.quiet(step) {
-		wait = l.throttle.leftOf(longStep, e)
+	if l.isQuietStep(step) {
+		wait = l.throttle.timeLeft(longStep, e)
 	}
 
 	switch {
@@ -116,8 +116,8 @@ func (l *Lines) progress(e *homelabv1.Event) {
 	}
 }
 
-// drop cancels the progress line that is delayed for a step.
-func (l *Lines) drop(step string) {
+// cancelDelayedProgress cancels the progress line that is delayed for a step.
+func (l *Lines) cancelDelayedProgress(step string) {
 	if timer := l.delayed[step]; timer != nil {
 		timer.Stop()
 		delete(l.delayed, step)
@@ -148,11 +148,11 @@ func (l *Lines) host(e *homelabv1.Event) string {
 	if e.GetGuest() == "" || e.GetKind() == homelabv1.EventKind_EVENT_KIND_CALL {
 		return e.GetHost()
 	}
-	return cmp.Or(l.whole, l.Story).home(e.GetGuest(), e.GetHost())
+	return cmp.Or(l.whole, l.Story).hostOfGuest(e.GetGuest(), e.GetHost())
 }
 
-// about names the image or template of a step, after a blank. It returns "" for other steps.
-func about(step *homelabv1.Step) string {
+// imageSuffix names the image or template of a step, after a blank. It returns "" for other steps.
+func imageSuffix(step *homelabv1.Step) string {
 	if OnImage(step) {
 		return " " + imageObject(step)
 	}
@@ -164,7 +164,7 @@ func (l *Lines) line(e *homelabv1.Event, changed bool) (word, text string) {
 	step := l.Story.steps[e.GetStep()]
 	switch e.GetKind() {
 	case homelabv1.EventKind_EVENT_KIND_RUN_STARTED:
-		if onlyDownloads(slices.Collect(maps.Values(l.Story.steps))) {
+		if hasOnlyDownloads(slices.Collect(maps.Values(l.Story.steps))) {
 			return "downloading the updates", ""
 		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
@@ -174,10 +174,10 @@ func (l *Lines) line(e *homelabv1.Event, changed bool) (word, text string) {
 		if d := e.GetExpected().AsDuration(); d >= throttleInterval || (l.Printer.verbose && d >= time.Second) {
 			text += "(" + terminal.Clock(d) + " last time)"
 		}
-		return wordsOf(step).Phase + about(step), text
+		return actionInfo(step).Phase + imageSuffix(step), text
 	case homelabv1.EventKind_EVENT_KIND_STEP_DONE:
-		if took := e.GetTook().AsDuration(); (took >= throttleInterval && !l.quiet(step)) || l.Printer.verbose {
-			return wordsOf(step).Done + about(step), terminal.Clock(took)
+		if took := e.GetTook().AsDuration(); (took >= throttleInterval && !l.isQuietStep(step)) || l.Printer.verbose {
+			return actionInfo(step).Done + imageSuffix(step), terminal.Clock(took)
 		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
 		return "failed", e.GetText()
@@ -227,14 +227,16 @@ func (t *Throttle) Begin(e *homelabv1.Event) {
 }
 
 // Left returns how long it is from an event until its step may print another progress line.
-func (t *Throttle) Left(e *homelabv1.Event) time.Duration { return t.leftOf(throttleInterval, e) }
+func (t *Throttle) Left(e *homelabv1.Event) time.Duration { return t.timeLeft(throttleInterval, e) }
 
-func (t *Throttle) leftOf(interval time.Duration, e *homelabv1.Event) time.Duration {
+func (t *Throttle) timeLeft(interval time.Duration, e *homelabv1.Event) time.Duration {
 	return interval - min(interval, terminal.Time(e.GetTime()).Sub(t.last[e.GetStep()]))
 }
 
 // Summary implements View.
-func (l *Lines) Summary(s *homelabv1.Summary, took time.Duration) { l.Printer.report(l.Story, s, took) }
+func (l *Lines) Summary(s *homelabv1.Summary, took time.Duration) {
+	l.Printer.printReport(l.Story, s, took)
+}
 
 // CallLine formats a call for --verbose. The agent has masked its secrets.
 func CallLine(c *homelabv1.Call) string {

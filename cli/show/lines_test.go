@@ -13,7 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-func TestAGuestGetsItsResultAndALineForAStepThatLasts(t *testing.T) {
+func TestGuestGetsItsResultAndALineForALongStep(t *testing.T) {
 	for lasts, want := range map[time.Duration]string{
 		25 * time.Second: "booted  0:25\n",
 		time.Minute:      "booting  cloud-init is running\nbooted  1:00\n",

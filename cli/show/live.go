@@ -26,8 +26,8 @@ type liveView struct {
 	closed  bool
 }
 
-// redraw is the refresh interval.
-const redraw = 200 * time.Millisecond
+// redrawInterval is the refresh interval.
+const redrawInterval = 200 * time.Millisecond
 
 // open starts the display, with one line for each guest and one for the total, as far as the screen has room.
 func (l *liveView) open() {
@@ -38,7 +38,7 @@ func (l *liveView) open() {
 			lines = min(lines, rows-1)
 		}
 	}
-	l.screen = mpb.New(mpb.WithOutput(l.printer.Out), mpb.WithRefreshRate(redraw), mpb.WithAutoRefresh())
+	l.screen = mpb.New(mpb.WithOutput(l.printer.Out), mpb.WithRefreshRate(redrawInterval), mpb.WithAutoRefresh())
 	for i := range lines {
 		l.bars = append(l.bars, l.screen.New(0, mpb.NopStyle(), mpb.BarRemoveOnComplete(),
 			mpb.PrependDecorators(decor.Any(func(st decor.Statistics) string {
@@ -79,7 +79,7 @@ func (l *liveView) render(width, lines int) []string {
 	for _, key := range keys {
 		text = append(text, l.guestLine(s.guests[key], now, width))
 	}
-	text = append(text, s.sumLine(now, hidden, width))
+	text = append(text, s.summaryLine(now, hidden, width))
 	for len(text) < lines {
 		text = append(text, "")
 	}
@@ -92,7 +92,7 @@ func (s *RunState) urgency(g *Progress) int {
 		return 0
 	case g.failed != "":
 		return 1
-	case !s.finished(g):
+	case !s.isFinished(g):
 		return 2
 	}
 	return 3
@@ -109,32 +109,32 @@ func (l *liveView) guestLine(g *Progress, now time.Time, width int) string {
 	clock := ""
 	colour := ""
 	switch {
-	case g.failed != "" || s.finished(g):
+	case g.failed != "" || s.isFinished(g):
 		phase, colour, text = g.outcome()
 		if !g.begun.IsZero() {
 			clock = terminal.Clock(g.end.Sub(g.begun))
 		}
 	case phase == "":
 		phase = "waiting"
-		text = s.waitsFor(g)
+		text = s.waitText(g)
 	case g.image != "": // a transfer's text has its own estimate
 		clock = terminal.Clock(now.Sub(g.since))
 	default:
-		clock = clockOf(now.Sub(g.since), g.expected, g.limit)
+		clock = elapsedText(now.Sub(g.since), g.expected, g.timeout)
 	}
 
 	text = human.FirstLine(text) // the final report shows the other lines
 	start := fmt.Sprintf("%-*s  %-*s  ", s.widths[0], g.name(), s.widths[1], g.hostColumn())
-	line := fit(fmt.Sprintf("%s%-*s %s", start, PhaseWidth, phase, text), clock, width)
+	line := fitLine(fmt.Sprintf("%s%-*s %s", start, PhaseWidth, phase, text), clock, width)
 	if colour != "" && strings.HasPrefix(line, start+phase) {
 		line = start + l.printer.Paint(colour, phase) + line[len(start)+len(phase):]
 	}
 	return line
 }
 
-// clockOf formats the elapsed time with the duration from an earlier run. If that is unknown or exceeded, it shows
+// elapsedText formats the elapsed time with the duration from an earlier run. If that is unknown or exceeded, it shows
 // the limit instead.
-func clockOf(elapsed, expected, limit time.Duration) string {
+func elapsedText(elapsed, expected, limit time.Duration) string {
 	clock := terminal.Clock(elapsed)
 	switch {
 	case expected >= max(elapsed, time.Second):
@@ -145,7 +145,7 @@ func clockOf(elapsed, expected, limit time.Duration) string {
 	return clock
 }
 
-func (s *RunState) sumLine(now time.Time, hidden, width int) string {
+func (s *RunState) summaryLine(now time.Time, hidden, width int) string {
 	line := "--"
 	clock := ""
 	if !s.started.IsZero() {
@@ -156,13 +156,13 @@ func (s *RunState) sumLine(now time.Time, hidden, width int) string {
 		line += " "
 	}
 	if s.wait.text != "" {
-		clock = clockOf(now.Sub(s.wait.since), 0, s.wait.limit)
+		clock = elapsedText(now.Sub(s.wait.since), 0, s.wait.timeout)
 	}
-	return fit(line+" "+s.wait.text, clock, width)
+	return fitLine(line+" "+s.wait.text, clock, width)
 }
 
-// fit puts left and right on one line of the given width, and truncates left if needed.
-func fit(left, right string, width int) string {
+// fitLine puts left and right on one line of the given width, and truncates left if needed.
+func fitLine(left, right string, width int) string {
 	runes := []rune(strings.TrimRight(left, " "))
 	room := width
 	if right != "" {
@@ -208,5 +208,5 @@ func (l *liveView) Close() {
 
 // Summary implements View.
 func (l *liveView) Summary(s *homelabv1.Summary, took time.Duration) {
-	l.printer.report(l.story, s, took)
+	l.printer.printReport(l.story, s, took)
 }

@@ -8,7 +8,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-func TestTheClockShowsWhatIsExpectedAndThenTheLimit(t *testing.T) {
+func TestClockShowsTheExpectedTimeAndThenTheTimeout(t *testing.T) {
 	const s = time.Second
 	for _, c := range []struct {
 		elapsed, expected, limit time.Duration
@@ -19,13 +19,13 @@ func TestTheClockShowsWhatIsExpectedAndThenTheLimit(t *testing.T) {
 		{elapsed: 12 * s, expected: 0, limit: 300 * s, want: "0:12 / max 5:00"},
 		{elapsed: 0, expected: s / 5, limit: 0, want: "0:00"},
 	} {
-		if got := clockOf(c.elapsed, c.expected, c.limit); got != c.want {
+		if got := elapsedText(c.elapsed, c.expected, c.limit); got != c.want {
 			t.Errorf("clockOf(%s, %s, %s) = %q, want %q", c.elapsed, c.expected, c.limit, got, c.want)
 		}
 	}
 }
 
-func TestTheLiveLineOfAStorageNamesItsHostOnce(t *testing.T) {
+func TestLiveLineOfAStorageNamesItsHostOnce(t *testing.T) {
 	allow := &homelabv1.Step{Id: "allow", Action: homelabv1.Action_ACTION_ALLOW, Host: "pve1", Storage: "local"}
 	state := NewRunState(&homelabv1.Plan{Steps: []*homelabv1.Step{allow}})
 	view := &liveView{story: state}

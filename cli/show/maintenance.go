@@ -27,10 +27,10 @@ type Maintenance struct {
 
 // NewMaintenance returns the Maintenance for a confirmed plan.
 func (pr Printer) NewMaintenance(p *homelabv1.Plan) *Maintenance {
-	shown := Joined(partsOf(p))
-	turns := slices.DeleteFunc(slices.Clone(shown.GetSteps()), func(s *homelabv1.Step) bool { return downloads(s.GetAction()) })
+	shown := Joined(phasesOf(p))
+	turns := slices.DeleteFunc(slices.Clone(shown.GetSteps()), func(s *homelabv1.Step) bool { return isDownload(s.GetAction()) })
 	whole := NewRunState(&homelabv1.Plan{Spec: p.GetSpec(), Steps: turns})
-	if slices.ContainsFunc(partsOf(p), func(part *homelabv1.Plan) bool { return part.GetSpec() != p.GetSpec() }) {
+	if slices.ContainsFunc(phasesOf(p), func(part *homelabv1.Plan) bool { return part.GetSpec() != p.GetSpec() }) {
 		whole.spec = ""
 	}
 	whole.Shown = shown
@@ -56,9 +56,9 @@ func (m *Maintenance) Add(part *RunState, sum *homelabv1.Summary) {
 	whole := m.whole
 	for _, key := range part.order {
 		g := part.guests[key]
-		machine := whole.at(g.Guest, g.host)
-		machine.Done = append(machine.Done, slices.DeleteFunc(slices.Clone(g.Done), downloads)...)
-		if slices.Contains(g.Done, homelabv1.Action_ACTION_REBOOT) || stepOf(g.working, homelabv1.Action_ACTION_REBOOT) != nil {
+		machine := whole.guestProgress(g.Guest, g.host)
+		machine.Done = append(machine.Done, slices.DeleteFunc(slices.Clone(g.Done), isDownload)...)
+		if slices.Contains(g.Done, homelabv1.Action_ACTION_REBOOT) || firstStepWith(g.working, homelabv1.Action_ACTION_REBOOT) != nil {
 			m.rebooting = machine
 			m.rebooted[machine] = false // an interrupted part is repeated
 		}
@@ -88,7 +88,7 @@ func (m *Maintenance) Add(part *RunState, sum *homelabv1.Summary) {
 // Report prints the result of each machine, and the totals. sum is that of the part that gives the exit code.
 func (m *Maintenance) Report(sum, remarks *homelabv1.Summary, took time.Duration) {
 	m.reported = true
-	m.wordResults()
+	m.formatResults()
 	if ApplyExit(sum) != nil && !sum.GetContinues() {
 		m.noteUnfinished()
 	}
@@ -100,7 +100,7 @@ func (m *Maintenance) Report(sum, remarks *homelabv1.Summary, took time.Duration
 	if len(m.whole.order) > 0 {
 		m.printer.Println()
 	}
-	m.printer.report(m.whole, total, took)
+	m.printer.printReport(m.whole, total, took)
 }
 
 // ReportSoFar prints what was done, for a command whose end was not seen. After Report, it prints nothing.
@@ -108,7 +108,7 @@ func (m *Maintenance) ReportSoFar(remarks *homelabv1.Summary) {
 	if m.reported {
 		return
 	}
-	m.wordResults()
+	m.formatResults()
 	m.dropUntouched()
 	if len(m.whole.order) > 0 {
 		fmt.Fprint(m.printer.Out, "\nSo far:\n")
@@ -119,10 +119,10 @@ func (m *Maintenance) ReportSoFar(remarks *homelabv1.Summary) {
 	m.printer.showNotes(m.whole.runNotes)
 }
 
-func (m *Maintenance) wordResults() {
+func (m *Maintenance) formatResults() {
 	for _, g := range m.whole.guests {
 		var results []string
-		if slices.ContainsFunc(g.Done, installs) {
+		if slices.ContainsFunc(g.Done, isInstall) {
 			results = append(results, installing.Did)
 		}
 		switch {
@@ -130,7 +130,7 @@ func (m *Maintenance) wordResults() {
 			results = append(results, "rebooted")
 		case g == m.rebooting:
 			results = append(results, "reboot requested")
-		case g.leftStopped():
+		case g.wasLeftStopped():
 			results = append(results, action.Of(homelabv1.Action_ACTION_STOP).Done)
 		case slices.Contains(g.Done, homelabv1.Action_ACTION_STOP):
 			results = append(results, words.Restart.Did)
@@ -144,10 +144,10 @@ func (m *Maintenance) noteUnfinished() {
 	for _, g := range m.whole.guests {
 		switch {
 		case g.failed != "" || g.note != "":
-		case g.untouched():
+		case g.isUntouched():
 			g.note = "skipped"
 			g.noteText = "the command stopped before reaching this machine"
-		case g.leftStopped():
+		case g.wasLeftStopped():
 			g.note = "waiting"
 			g.noteText = "the guest has not started again"
 		}
@@ -158,18 +158,18 @@ func (m *Maintenance) noteUnfinished() {
 func (m *Maintenance) dropUntouched() int {
 	whole := m.whole
 	before := len(whole.guests)
-	maps.DeleteFunc(whole.guests, func(_ string, g *Progress) bool { return g.untouched() })
+	maps.DeleteFunc(whole.guests, func(_ string, g *Progress) bool { return g.isUntouched() })
 	whole.order = slices.DeleteFunc(whole.order, func(key string) bool { return whole.guests[key] == nil })
 	return before - len(whole.guests)
 }
 
-func (p *Progress) untouched() bool { return len(p.Done) == 0 && p.result+p.failed+p.note == "" }
+func (p *Progress) isUntouched() bool { return len(p.Done) == 0 && p.result+p.failed+p.note == "" }
 
 // signsOfLife are the actions that succeed only for a guest that runs.
-var signsOfLife = of(homelabv1.Action_ACTION_START, homelabv1.Action_ACTION_BOOT, homelabv1.Action_ACTION_JOIN, homelabv1.Action_ACTION_SOAK, homelabv1.Action_ACTION_VERIFY)
+var signsOfLife = actionList(homelabv1.Action_ACTION_START, homelabv1.Action_ACTION_BOOT, homelabv1.Action_ACTION_JOIN, homelabv1.Action_ACTION_SOAK, homelabv1.Action_ACTION_VERIFY)
 
-// leftStopped reports whether a guest was stopped, and was not seen running after that.
-func (p *Progress) leftStopped() bool {
+// wasLeftStopped reports whether a guest was stopped, and was not seen running after that.
+func (p *Progress) wasLeftStopped() bool {
 	stop := slices.Index(p.Done, homelabv1.Action_ACTION_STOP)
 	return stop >= 0 && !slices.ContainsFunc(p.Done[stop:], func(a homelabv1.Action) bool { return slices.Contains(signsOfLife, a) })
 }

@@ -29,7 +29,7 @@ type newGuest struct {
 }
 
 // routine are the actions that a row may stand for. A guest with any other step is shown with all its steps.
-var routine = of(
+var routine = actionList(
 	homelabv1.Action_ACTION_CREATE, homelabv1.Action_ACTION_START, homelabv1.Action_ACTION_BOOT, homelabv1.Action_ACTION_MOUNT,
 	homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_JOIN, homelabv1.Action_ACTION_LABEL, homelabv1.Action_ACTION_VERIFY,
 	homelabv1.Action_ACTION_VERIFY_CLUSTER, homelabv1.Action_ACTION_SOAK,
@@ -54,7 +54,7 @@ func newGuestsOf(p *homelabv1.Plan, all []*group) newGuests {
 		if described[g.guest] == nil || g.effect != creation || slices.ContainsFunc(g.steps, needsOwnLine) {
 			continue
 		}
-		create := stepOf(g.steps, homelabv1.Action_ACTION_CREATE)
+		create := firstStepWith(g.steps, homelabv1.Action_ACTION_CREATE)
 		t.rows = append(t.rows, newGuest{described[g.guest], g, create})
 		t.addPreparations(create, byID)
 	}
@@ -93,8 +93,8 @@ func (t *newGuests) has(guest string) bool {
 	return slices.ContainsFunc(t.rows, func(r newGuest) bool { return r.group.guest == guest })
 }
 
-// rest returns the groups without what the table stands for. All notes stay.
-func (t *newGuests) rest(all []*group) []*group {
+// remainingGroups returns the groups without what the table stands for. All notes stay.
+func (t *newGuests) remainingGroups(all []*group) []*group {
 	rest := make([]*group, len(all))
 	for i, g := range all {
 		left := *g
@@ -129,9 +129,9 @@ func (pr Printer) showNewGuests(t newGuests, choices []*homelabv1.Choice) {
 	}
 	pr.Table([]string{"NEW GUEST", "HOST", "VMID", "ROLE", "ADDRESS", "CPUS", "MEMORY", "DISK"}, rows)
 
-	lines := []string{t.imagesAndStorages(), t.cluster()}
+	lines := []string{t.imagesAndStoragesText(), t.clusterText()}
 	for _, s := range t.storages {
-		lines = append(lines, storageChange(s))
+		lines = append(lines, storageChangeText(s))
 	}
 	if slices.ContainsFunc(choices, func(c *homelabv1.Choice) bool { return c.GetKey() == "sshKeys" && c.GetValue() == "none" }) {
 		lines = append(lines, "No SSH public key was found. You can still run commands with hlctl exec.")
@@ -161,8 +161,8 @@ func (r newGuest) cells() []terminal.Cell {
 	}
 }
 
-// imagesAndStorages says what the guests are made from, and where their disks are.
-func (t *newGuests) imagesAndStorages() string {
+// imagesAndStoragesText says what the guests are made from, and where their disks are.
+func (t *newGuests) imagesAndStoragesText() string {
 	var images, storages []string
 	guests := map[string][]string{}
 	for _, r := range t.rows {
@@ -183,22 +183,22 @@ func (t *newGuests) imagesAndStorages() string {
 	return "The VMs use image " + human.Enumerate(images) + ", with disks on " + human.Enumerate(slices.Compact(storages)) + "."
 }
 
-// cluster says whether the guests create a cluster or join one. It returns "" if they do neither.
-func (t *newGuests) cluster() string {
+// clusterText says whether the guests create a cluster or join one. It returns "" if they do neither.
+func (t *newGuests) clusterText() string {
 	text := ""
 	for _, r := range t.rows {
-		if stepOf(r.group.steps, homelabv1.Action_ACTION_INIT) != nil {
+		if firstStepWith(r.group.steps, homelabv1.Action_ACTION_INIT) != nil {
 			return r.group.guest + " creates a new cluster, with k3s " + r.GetK3SVersion() + "."
 		}
-		if stepOf(r.group.steps, homelabv1.Action_ACTION_JOIN) != nil {
+		if firstStepWith(r.group.steps, homelabv1.Action_ACTION_JOIN) != nil {
 			text = "New nodes join the existing cluster, with k3s " + r.GetK3SVersion() + "."
 		}
 	}
 	return text
 }
 
-// storageChange says how a step changes a storage, and on which hosts.
-func storageChange(s *homelabv1.Step) string {
+// storageChangeText says how a step changes a storage, and on which hosts.
+func storageChangeText(s *homelabv1.Step) string {
 	where := s.GetHost()
 	if s.GetPveCluster() != "" {
 		where = "Proxmox cluster " + s.GetPveCluster()

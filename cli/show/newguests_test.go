@@ -10,8 +10,8 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 )
 
-// growing creates a server and a plain guest, whose image has no checksum. A third guest needs more than its creation.
-func growing() *homelabv1.Plan {
+// growthPlan creates a server and a plain guest, whose image has no checksum. A third guest needs more than its creation.
+func growthPlan() *homelabv1.Plan {
 	p := &homelabv1.Plan{
 		Steps: []*homelabv1.Step{
 			{Id: "fetch", Action: homelabv1.Action_ACTION_FETCH, Host: "pve-a", Image: "noble", Reason: action.NotDownloaded},
@@ -69,12 +69,12 @@ c  on pve-c
 `
 
 	var short, long strings.Builder
-	printerTo(&short).ShowPlan(growing(), "")
+	printerTo(&short).ShowPlan(growthPlan(), "")
 	if diff := cmp.Diff(want, short.String()); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 
-	printerTo(&long).Verbose(true).ShowPlan(growing(), "")
+	printerTo(&long).Verbose(true).ShowPlan(growthPlan(), "")
 	for _, detail := range []string{"no other server there", "9000 of noble", "first server", "1 template to create"} {
 		if !strings.Contains(long.String(), detail) {
 			t.Errorf("--verbose lacks %q:\n%s", detail, long.String())

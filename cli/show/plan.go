@@ -28,7 +28,7 @@ func (pr Printer) Verbose(on bool) Printer { return Printer{Terminal: pr.Termina
 // group holds the steps and notes of one guest. Without a guest, it holds those of a host or of the cluster.
 type group struct {
 	guest, host string
-	changes     []*homelabv1.Change // the new settings, whose steps takeChanges has removed
+	changes     []*homelabv1.Change // the new settings, whose steps extractChanges has removed
 	changesLast bool                // the changes follow the guest's recovery
 	steps       []*homelabv1.Step
 	effect      *words.Effect // nil if no step is left
@@ -36,9 +36,9 @@ type group struct {
 	byName      bool // the guest's destruction must be confirmed by name
 }
 
-// groups groups a plan by guest, in the order of their updates and then of the notes. imageGroups has the steps on
+// groupByGuest groups a plan by guest, in the order of their updates and then of the notes. imageGroups has the steps on
 // images.
-func groups(p *homelabv1.Plan) []*group {
+func groupByGuest(p *homelabv1.Plan) []*group {
 	var order []*group
 	byGuest := map[string]*group{}
 	at := func(guest, host string) *group {
@@ -58,17 +58,17 @@ func groups(p *homelabv1.Plan) []*group {
 		return g
 	}
 
-	homes := homesOf(p)
+	homes := hostsByGuest(p)
 	of := func(s *homelabv1.Step) *group {
 		if s.GetGuest() == "" {
-			return at("", placeOf(s))
+			return at("", guestlessStepHeading(s))
 		}
 		return at(s.GetGuest(), homes[s.GetGuest()])
 	}
 
 	steps := slices.DeleteFunc(slices.Clone(p.GetSteps()), OnImage)
 	// A guest's place is that of the step that must wait for the updates of other guests, if it has one.
-	turn := func(s *homelabv1.Step) bool { return disrupts(s) || action.Of(s.GetAction()).Joins }
+	turn := func(s *homelabv1.Step) bool { return isDisruptive(s) || action.Of(s.GetAction()).Joins }
 	hasTurn := map[string]bool{}
 	for _, s := range steps {
 		hasTurn[s.GetGuest()] = hasTurn[s.GetGuest()] || turn(s)
@@ -99,7 +99,7 @@ func groups(p *homelabv1.Plan) []*group {
 	}
 
 	for _, g := range order {
-		g.takeChanges()
+		g.extractChanges()
 		if len(g.steps) > 0 {
 			g.effect = cmp.Or(effects[g.guest], words.OfSteps(g.steps))
 		}
@@ -108,8 +108,8 @@ func groups(p *homelabv1.Plan) []*group {
 	return order
 }
 
-// placeOf returns the heading for a step without a guest. The files of a host get their own, apart from a snapshot there.
-func placeOf(s *homelabv1.Step) string {
+// guestlessStepHeading returns the heading for a step without a guest. The files of a host get their own, apart from a snapshot there.
+func guestlessStepHeading(s *homelabv1.Step) string {
 	if s.GetAction() == homelabv1.Action_ACTION_ALLOW {
 		return s.GetStorage() + " on " + s.GetHost()
 	}
@@ -128,9 +128,9 @@ func subjectName(guest, host string, steps []*homelabv1.Step) string {
 	return cmp.Or(guest, host, "cluster")
 }
 
-// homesOf returns the host of each guest of a plan. It ignores steps that run through another server, because they
+// hostsByGuest returns the host of each guest of a plan. It ignores steps that run through another server, because they
 // name that server's host.
-func homesOf(p *homelabv1.Plan) map[string]string {
+func hostsByGuest(p *homelabv1.Plan) map[string]string {
 	homes := map[string]string{}
 	for _, s := range p.GetSteps() {
 		if homes[s.GetGuest()] == "" && (s.GetThrough() == "" || s.GetThrough() == s.GetGuest()) {
@@ -162,7 +162,7 @@ func SpecIsApplied(p *homelabv1.Plan) bool {
 // followed by next.
 func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	if len(p.GetNext().GetParts()) > 0 {
-		pr.showParts(p)
+		pr.showPhases(p)
 		return
 	}
 
@@ -180,15 +180,15 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	}
 
 	pr.brief = !pr.verbose && SpecIsApplied(p)
-	all := groups(p)
+	all := groupByGuest(p)
 	var table newGuests
 	if !pr.verbose {
 		table = newGuestsOf(p, all)
 	}
 	images := slices.DeleteFunc(slices.Clone(p.GetSteps()), table.covers)
-	blocks := pr.blocks(table.rest(all))
+	blocks := pr.blocks(table.remainingGroups(all))
 
-	pr.showChoices(table.otherChoices(p.GetChoices()))
+	pr.showAssignedValues(table.otherChoices(p.GetChoices()))
 	pr.showNewGuests(table, p.GetChoices())
 	if len(table.rows) > 0 && (len(blocks) > 0 || slices.ContainsFunc(images, OnImage)) {
 		pr.Println()
@@ -202,12 +202,12 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	changesNothing := len(p.GetSteps()) == 0 && !p.GetForgetsCluster() && p.GetDrain() == nil
 	if changesNothing && c.Skipped+c.Refused+c.Waiting == 0 {
 		pr.showNoSteps(p, next)
-		pr.showNextPart(p)
+		pr.showNextPhase(p)
 		return
 	}
 
-	sum, had := imageSums(slices.Concat(images, table.fetches))
-	sum = append(sum, effectSums(all)...)
+	sum, had := imageSummary(slices.Concat(images, table.fetches))
+	sum = append(sum, effectSummary(all)...)
 	sum = append(sum, had...)
 	switch {
 	case p.GetForgetsCluster() && p.GetNext() != nil:
@@ -219,7 +219,7 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	case len(p.GetSteps()) == 0:
 		sum = append(sum, "nothing to do now")
 	}
-	sum = append(sum, c.sums()...)
+	sum = append(sum, c.summaryParts()...)
 
 	line := pr.Wrap(strings.Join(sum, ", ")+".", 0)
 	switch {
@@ -234,17 +234,17 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 		line += "   " + next
 	}
 	pr.Printf("\n%s\n", line)
-	pr.showNextPart(p)
+	pr.showNextPhase(p)
 }
 
-// effectSums counts the groups by their effect, for the summary of a plan.
-func effectSums(all []*group) (sum []string) {
+// effectSummary counts the groups by their effect, for the summary of a plan.
+func effectSummary(all []*group) (sum []string) {
 	for _, d := range append(slices.Clone(words.All), words.Rename, words.TakeBack, awaiting) {
 		switch d {
 		case changing:
 			continue
 		case words.Restart: // count the changes first, because they cause most restarts
-			sum = append(sum, sumOf(changing, countChanged(all))...)
+			sum = append(sum, summaryPart(changing, countChangedGuests(all))...)
 		}
 
 		n := 0
@@ -253,13 +253,13 @@ func effectSums(all []*group) (sum []string) {
 				n++
 			}
 		}
-		sum = append(sum, sumOf(d, n)...)
+		sum = append(sum, summaryPart(d, n)...)
 	}
 	return sum
 }
 
-// showNextPart prints what the controller does after p under the same confirmation.
-func (pr Printer) showNextPart(p *homelabv1.Plan) {
+// showNextPhase prints what the controller does after p under the same confirmation.
+func (pr Printer) showNextPhase(p *homelabv1.Plan) {
 	if text := words.LaterRecreations(p); text != "" {
 		pr.Printf("\n%s\n", pr.Paint(terminal.Red, pr.Wrap(text, 0)))
 	}
@@ -293,7 +293,7 @@ const markWidth = 16
 
 // showChain prints the effect on a guest with its reason, and the chain of its steps.
 func (pr Printer) showChain(g *group, d *words.Effect) {
-	pr.sentence(d.Mark, d.Word, colourOf(d), leading(g.steps, d).GetReason(), chainLoss(g, d))
+	pr.printSentence(d.Mark, d.Word, colourOf(d), leadingStep(g.steps, d).GetReason(), chainLossText(g, d))
 	for _, line := range pr.chainLines(g, d) {
 		pr.Printf("      %s\n", pr.Beside(line.text, line.why, "", 6, 8))
 	}
@@ -305,16 +305,16 @@ func (pr Printer) showLosses(steps []*homelabv1.Step) {
 	word := "destroys"
 	for _, s := range steps {
 		for _, line := range action.Losses(s) {
-			pr.sentence(mark, word, terminal.Red, line, "")
+			pr.printSentence(mark, word, terminal.Red, line, "")
 			mark = " "
 			word = ""
 		}
 	}
 }
 
-// leading returns the step that has the reason for the whole effect. For a VM that is destroyed, that is the stop.
-func leading(steps []*homelabv1.Step, d *words.Effect) *homelabv1.Step {
-	if stop := stopOf(steps); stop != nil && (d == words.Recreate || d == words.Delete) {
+// leadingStep returns the step that has the reason for the whole effect. For a VM that is destroyed, that is the stop.
+func leadingStep(steps []*homelabv1.Step, d *words.Effect) *homelabv1.Step {
+	if stop := stopStep(steps); stop != nil && (d == words.Recreate || d == words.Delete) {
 		return stop
 	}
 	for _, s := range steps {
@@ -322,11 +322,11 @@ func leading(steps []*homelabv1.Step, d *words.Effect) *homelabv1.Step {
 			return s
 		}
 	}
-	return stepOf(steps, d.Needs[0])
+	return firstStepWith(steps, d.Needs[0])
 }
 
-// stepOf returns the first step with an action, or nil.
-func stepOf(steps []*homelabv1.Step, action homelabv1.Action) *homelabv1.Step {
+// firstStepWith returns the first step with an action, or nil.
+func firstStepWith(steps []*homelabv1.Step, action homelabv1.Action) *homelabv1.Step {
 	for _, s := range steps {
 		if s.GetAction() == action {
 			return s
@@ -335,17 +335,17 @@ func stepOf(steps []*homelabv1.Step, action homelabv1.Action) *homelabv1.Step {
 	return nil
 }
 
-// stopOf returns the step that stops the VM, or nil.
-func stopOf(steps []*homelabv1.Step) *homelabv1.Step {
-	return stepOf(steps, words.Restart.Needs[0])
+// stopStep returns the step that stops the VM, or nil.
+func stopStep(steps []*homelabv1.Step) *homelabv1.Step {
+	return firstStepWith(steps, words.Restart.Needs[0])
 }
 
-// sentence prints a mark, a word and a text. lost follows on the same line if it fits, else on the next.
-func (pr Printer) sentence(mark, word, colour, text, lost string) {
-	fmt.Fprint(pr.Out, pr.marked(mark, word, colour, pr.Beside(text, lost, colour, markWidth, markWidth)))
+// printSentence prints a mark, a word and a text. lost follows on the same line if it fits, else on the next.
+func (pr Printer) printSentence(mark, word, colour, text, lost string) {
+	fmt.Fprint(pr.Out, pr.markedLine(mark, word, colour, pr.Beside(text, lost, colour, markWidth, markWidth)))
 }
 
-func (pr Printer) marked(mark, word, colour, text string) string {
+func (pr Printer) markedLine(mark, word, colour, text string) string {
 	return fmt.Sprintf("  %s %s %s\n", pr.Paint(colour, mark), pr.Paint(colour, fmt.Sprintf("%-11s", word)), text)
 }
 
@@ -360,8 +360,8 @@ func (pr Printer) noteText(n *homelabv1.Note) string {
 	return strings.TrimSuffix(n.GetText(), ".") + "; until " + terminal.UpTo(n.GetUntil().AsTime(), pr.Now())
 }
 
-// loss describes what a step destroys, or returns "".
-func loss(s *homelabv1.Step) string {
+// lossText describes what a step destroys, or returns "".
+func lossText(s *homelabv1.Step) string {
 	switch text := action.Of(s.GetAction()).Loss; {
 	case text != "":
 		return text
@@ -400,6 +400,6 @@ type Counts struct {
 	alsoBlocked int // of the unchanged guests
 }
 
-func (c Counts) sums() []string {
+func (c Counts) summaryParts() []string {
 	return FormatCounts(LabelledCount{c.Unchanged - c.alsoBlocked, "unchanged"}, LabelledCount{c.Waiting, "waiting"}, LabelledCount{c.Skipped, "skipped"}, LabelledCount{c.Refused, "refused"})
 }

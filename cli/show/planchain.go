@@ -20,16 +20,16 @@ import (
 type chainLine struct{ text, why string }
 
 func (pr Printer) chainLines(g *group, d *words.Effect) []chainLine {
-	lines, after := pr.unlinked(g)
-	told := leading(g.steps, d)
+	lines, after := pr.unlinkedLines(g)
+	told := leadingStep(g.steps, d)
 	steps := g.steps
 
 	boot := slices.IndexFunc(steps, func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_BOOT })
-	if boot >= 0 && stepOf(steps[boot:], homelabv1.Action_ACTION_HALT) != nil { // the guest must run before its k3s can stop
+	if boot >= 0 && firstStepWith(steps[boot:], homelabv1.Action_ACTION_HALT) != nil { // the guest must run before its k3s can stop
 		var texts []string
 		for _, s := range steps[:boot+1] {
-			if linked(s.GetAction()) {
-				texts = append(texts, phrase(s, false))
+			if isInChain(s.GetAction()) {
+				texts = append(texts, stepPhrase(s, false))
 			}
 		}
 		lines = append(lines, chainLine{text: strings.Join(texts, ", ")})
@@ -41,15 +41,15 @@ func (pr Printer) chainLines(g *group, d *words.Effect) []chainLine {
 		var texts []string
 		for _, s := range steps {
 			do := s.GetAction()
-			if !slices.Contains(link.actions, do) || pr.omits(g, s) {
+			if !slices.Contains(link.actions, do) || pr.omitsStep(g, s) {
 				continue
 			}
 
-			text := phrase(s, d == words.Delete && !losesData(g.steps))
+			text := stepPhrase(s, d == words.Delete && !losesData(g.steps))
 			if do == homelabv1.Action_ACTION_CREATE && s.GetHost() != g.host {
 				text = "recreate it on " + s.GetHost() + " with the same VMID and MAC"
 			}
-			if len(texts) > 0 && d != words.Undo && attaches(s) && slices.Equal(s.GetSlots(), stepOf(g.steps, homelabv1.Action_ACTION_DETACH).GetSlots()) {
+			if len(texts) > 0 && d != words.Undo && isAttach(s) && slices.Equal(s.GetSlots(), firstStepWith(g.steps, homelabv1.Action_ACTION_DETACH).GetSlots()) {
 				text = "then to the new VM"
 			}
 			texts = append(texts, text)
@@ -67,25 +67,25 @@ func (pr Printer) chainLines(g *group, d *words.Effect) []chainLine {
 	return append(lines, after...)
 }
 
-// unlinked returns a line for each step that no link covers, before or after the chain. A plan hides only
+// unlinkedLines returns a line for each step that no link covers, before or after the chain. A plan hides only
 // routine steps, because any other step may destroy data.
-func (pr Printer) unlinked(g *group) (before, after []chainLine) {
+func (pr Printer) unlinkedLines(g *group) (before, after []chainLine) {
 	lines := &before
 	for _, s := range g.steps {
 		switch {
-		case linked(s.GetAction()):
+		case isInChain(s.GetAction()):
 			lines = &after
-		case !pr.omits(g, s):
+		case !pr.omitsStep(g, s):
 			*lines = append(*lines, chainLine{action.Name(s.GetAction()), s.GetReason()})
 		}
 	}
 	return before, after
 }
 
-// chainLoss describes what a chain destroys, or returns "".
-func chainLoss(g *group, d *words.Effect) string {
+// chainLossText describes what a chain destroys, or returns "".
+func chainLossText(g *group, d *words.Effect) string {
 	var text string
-	last := stepOf(g.steps, words.Delete.Needs[0])
+	last := firstStepWith(g.steps, words.Delete.Needs[0])
 	until := terminal.Day(last.GetKept().GetUntil().AsTime(), false)
 	if len(last.GetKept().GetClaims()) > 0 {
 		until += " at least"

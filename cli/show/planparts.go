@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// partsOf returns the parts of an update or a reboot that its first plan shows.
-func partsOf(p *homelabv1.Plan) []*homelabv1.Plan {
+// phasesOf returns the parts of an update or a reboot that its first plan shows.
+func phasesOf(p *homelabv1.Plan) []*homelabv1.Plan {
 	return append([]*homelabv1.Plan{p}, p.GetNext().GetParts()...)
 }
 
@@ -29,17 +29,17 @@ func Joined(parts []*homelabv1.Plan) *homelabv1.Plan {
 	return all
 }
 
-// showParts prints the parts of an update or a reboot as one plan, with one summary.
-func (pr Printer) showParts(p *homelabv1.Plan) {
-	parts := partsOf(proto.CloneOf(p))
+// showPhases prints the parts of an update or a reboot as one plan, with one summary.
+func (pr Printer) showPhases(p *homelabv1.Plan) {
+	parts := phasesOf(proto.CloneOf(p))
 	if !pr.verbose {
 		shortenRepeatedUpdates(parts)
 	}
 
 	var counted []*group
 	for _, part := range parts {
-		all := groups(part)
-		if onlyDownloads(part.GetSteps()) && len(part.GetNotes()) == 0 && !pr.verbose {
+		all := groupByGuest(part)
+		if hasOnlyDownloads(part.GetSteps()) && len(part.GetNotes()) == 0 && !pr.verbose {
 			pr.showDownloads(part)
 			continue
 		}
@@ -56,11 +56,11 @@ func (pr Printer) showParts(p *homelabv1.Plan) {
 		pr.Println()
 	}
 
-	sum := effectSums(counted)
+	sum := effectSummary(counted)
 	if len(sum) == 0 {
 		sum = []string{"nothing to do now"}
 	}
-	sum = append(sum, CountNotes(Joined(parts)).sums()...)
+	sum = append(sum, CountNotes(Joined(parts)).summaryParts()...)
 	pr.Println(pr.Wrap(strings.Join(sum, ", ")+".", 0))
 }
 
@@ -72,16 +72,16 @@ func (pr Printer) showDownloads(part *homelabv1.Plan) {
 	pr.Printf("%s\n\n", pr.Wrap(part.GetTitle()+": "+human.Enumerate(machines)+".", 2))
 }
 
-func downloads(a homelabv1.Action) bool {
+func isDownload(a homelabv1.Action) bool {
 	return a == homelabv1.Action_ACTION_DOWNLOAD || a == homelabv1.Action_ACTION_HOST_DOWNLOAD
 }
 
-func installs(a homelabv1.Action) bool {
+func isInstall(a homelabv1.Action) bool {
 	return a == homelabv1.Action_ACTION_INSTALL || a == homelabv1.Action_ACTION_HOST_INSTALL
 }
 
-func onlyDownloads(steps []*homelabv1.Step) bool {
-	return len(steps) > 0 && !slices.ContainsFunc(steps, func(s *homelabv1.Step) bool { return !downloads(s.GetAction()) })
+func hasOnlyDownloads(steps []*homelabv1.Step) bool {
+	return len(steps) > 0 && !slices.ContainsFunc(steps, func(s *homelabv1.Step) bool { return !isDownload(s.GetAction()) })
 }
 
 // shortenRepeatedUpdates replaces a list of packages that an earlier part has shown. A removal is always spelled out.
@@ -90,7 +90,7 @@ func shortenRepeatedUpdates(parts []*homelabv1.Plan) {
 	for _, part := range parts {
 		earlier := maps.Clone(shownFor) // guests of one part share a block
 		for _, s := range part.GetSteps() {
-			if !installs(s.GetAction()) || len(s.GetPackages().GetNames()) == 0 || len(s.GetPackages().GetRemovals()) > 0 {
+			if !isInstall(s.GetAction()) || len(s.GetPackages().GetNames()) == 0 || len(s.GetPackages().GetRemovals()) > 0 {
 				continue
 			}
 			list := fmt.Sprint(s.GetReason(), s.GetPackages().GetNames())

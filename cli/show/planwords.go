@@ -33,7 +33,7 @@ var (
 // awaiting replaces joining in the plan of a guest that is in the cluster already.
 var awaiting = &words.Effect{Needs: joining.Needs, Mark: "~", Word: "wait", Sum: "%s to wait for"}
 
-func of(actions ...homelabv1.Action) []homelabv1.Action { return actions }
+func actionList(actions ...homelabv1.Action) []homelabv1.Action { return actions }
 
 // colourOf returns the colour for an effect's mark.
 func colourOf(d *words.Effect) string {
@@ -46,8 +46,8 @@ func colourOf(d *words.Effect) string {
 	return terminal.Red
 }
 
-// sumOf returns the part of a plan's summary for n guests, such as "2 to recreate", or nothing for none.
-func sumOf(d *words.Effect, n int) []string {
+// summaryPart returns the part of a plan's summary for n guests, such as "2 to recreate", or nothing for none.
+func summaryPart(d *words.Effect, n int) []string {
 	if n > 0 && strings.Contains(d.Sum, "%s") {
 		what := "guest"
 		if action.Of(d.Needs[0]).Subject == action.Host {
@@ -75,22 +75,22 @@ var Notes = map[homelabv1.NoteKind]noteStyle{
 // action is in tells.
 var links = []struct{ actions, tells []homelabv1.Action }{
 	{
-		of(homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_HALT, homelabv1.Action_ACTION_STOP,
+		actionList(homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_HALT, homelabv1.Action_ACTION_STOP,
 			homelabv1.Action_ACTION_LEAVE),
-		of(homelabv1.Action_ACTION_LEAVE),
+		actionList(homelabv1.Action_ACTION_LEAVE),
 	},
-	{of(homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_ATTACH), nil},
-	{of(homelabv1.Action_ACTION_DESTROY, homelabv1.Action_ACTION_CREATE), nil},
+	{actionList(homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_ATTACH), nil},
+	{actionList(homelabv1.Action_ACTION_DESTROY, homelabv1.Action_ACTION_CREATE), nil},
 	{
-		of(homelabv1.Action_ACTION_START, homelabv1.Action_ACTION_BOOT, homelabv1.Action_ACTION_CLEAN, homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE,
+		actionList(homelabv1.Action_ACTION_START, homelabv1.Action_ACTION_BOOT, homelabv1.Action_ACTION_CLEAN, homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE,
 			homelabv1.Action_ACTION_JOIN, homelabv1.Action_ACTION_VERIFY),
-		of(homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE, homelabv1.Action_ACTION_JOIN),
+		actionList(homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE, homelabv1.Action_ACTION_JOIN),
 	},
-	{of(homelabv1.Action_ACTION_SOAK), of(homelabv1.Action_ACTION_SOAK)},
+	{actionList(homelabv1.Action_ACTION_SOAK), actionList(homelabv1.Action_ACTION_SOAK)},
 }
 
-// linked reports whether an action is on one of the lines of a chain.
-func linked(a homelabv1.Action) bool {
+// isInChain reports whether an action is on one of the lines of a chain.
+func isInChain(a homelabv1.Action) bool {
 	for _, link := range links {
 		if slices.Contains(link.actions, a) {
 			return true
@@ -106,10 +106,10 @@ func losesData(steps []*homelabv1.Step) bool {
 	})
 }
 
-// phrase describes a step as a part of a sentence. retained means that the data disks remain in their placeholder VM.
-func phrase(s *homelabv1.Step, retained bool) string {
+// stepPhrase describes a step as a part of a sentence. retained means that the data disks remain in their placeholder VM.
+func stepPhrase(s *homelabv1.Step, retained bool) string {
 	if action.VariantOf(s).OnRetainedDisk() {
-		return keptPhrase(s)
+		return retainedDiskPhrase(s)
 	}
 
 	switch s.GetAction() {
@@ -155,8 +155,8 @@ func phrase(s *homelabv1.Step, retained bool) string {
 	return action.Name(s.GetAction())
 }
 
-// keptPhrase is phrase for a step on a retained system disk.
-func keptPhrase(s *homelabv1.Step) string {
+// retainedDiskPhrase is phrase for a step on a retained system disk.
+func retainedDiskPhrase(s *homelabv1.Step) string {
 	k := s.GetKept()
 	where := fmt.Sprintf("VM %d (%s on %s)", k.GetVmid(), human.Size(k.GetSizeBytes()), k.GetStorage())
 	switch s.GetAction() {
@@ -170,8 +170,8 @@ func keptPhrase(s *homelabv1.Step) string {
 	return action.Name(s.GetAction())
 }
 
-// wordsOf returns the row of a step's action, with the words that a run shows for this step.
-func wordsOf(s *homelabv1.Step) action.Info {
+// actionInfo returns the row of a step's action, with the words that a run shows for this step.
+func actionInfo(s *homelabv1.Step) action.Info {
 	i := action.Of(s.GetAction())
 	if action.VariantOf(s).Renames() {
 		i.Phase = "renaming"
@@ -194,18 +194,18 @@ func checksAll(a homelabv1.Action) bool {
 
 // BeginsReboot reports whether an event is the start of a step of p that reboots a host.
 func BeginsReboot(p *homelabv1.Plan, e *homelabv1.Event) bool {
-	reboot := stepOf(p.GetSteps(), homelabv1.Action_ACTION_REBOOT)
+	reboot := firstStepWith(p.GetSteps(), homelabv1.Action_ACTION_REBOOT)
 	return reboot != nil && e.GetStep() == reboot.GetId() && e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_STARTED
 }
 
-// attaches reports whether a step moves disks back to a guest.
-func attaches(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_ATTACH }
+// isAttach reports whether a step moves disks back to a guest.
+func isAttach(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_ATTACH }
 
-// detaches reports whether a step moves a guest's disks to another VM.
-func detaches(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_DETACH }
+// isDetach reports whether a step moves a guest's disks to another VM.
+func isDetach(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_DETACH }
 
-// staysMember reports whether a step interrupts a node that does not leave the cluster.
-func staysMember(s *homelabv1.Step) bool {
+// staysInCluster reports whether a step interrupts a node that does not leave the cluster.
+func staysInCluster(s *homelabv1.Step) bool {
 	return s.GetRestarts() || s.GetAction() == homelabv1.Action_ACTION_MIGRATE
 }
 
@@ -216,7 +216,7 @@ func KubectlAdvice(p *homelabv1.Plan) string {
 	}
 
 	for _, s := range p.GetSteps() {
-		if newCluster.In(of(s.GetAction())) {
+		if newCluster.In(actionList(s.GetAction())) {
 			return merge("To use the new cluster with kubectl")
 		}
 		for _, c := range s.GetChanges() {
@@ -243,7 +243,7 @@ func TakesBack(p *homelabv1.Plan) bool {
 }
 
 // Creates reports whether a plan creates a VM.
-func Creates(p *homelabv1.Plan) bool { return stepOf(p.GetSteps(), creation.Needs[0]) != nil }
+func Creates(p *homelabv1.Plan) bool { return firstStepWith(p.GetSteps(), creation.Needs[0]) != nil }
 
 // ChangesManifests reports whether a plan changes the manifests of the servers.
 func ChangesManifests(p *homelabv1.Plan) bool {

@@ -16,8 +16,8 @@ func NewRecordedRunState() *RunState {
 	return s
 }
 
-// learn adds the step or the note that an event stands for.
-func (s *RunState) learn(e *homelabv1.Event) {
+// addStepOrNote adds the step or the note that an event stands for.
+func (s *RunState) addStepOrNote(e *homelabv1.Event) {
 	id := e.GetStep()
 	if id == "" && e.GetKind() == homelabv1.EventKind_EVENT_KIND_NOTE {
 		kind := homelabv1.NoteKind(homelabv1.NoteKind_value["NOTE_KIND_"+strings.ToUpper(e.GetNote())])

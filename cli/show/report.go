@@ -18,9 +18,9 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// report prints the end of a run: the result of each guest, and the totals. It counts guests, whereas the JSON
+// printReport prints the end of a run: the result of each guest, and the totals. It counts guests, whereas the JSON
 // counts steps.
-func (pr Printer) report(s *RunState, sum *homelabv1.Summary, took time.Duration) {
+func (pr Printer) printReport(s *RunState, sum *homelabv1.Summary, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	pr.ShowWarnings(s)
@@ -48,8 +48,8 @@ func (pr Printer) report(s *RunState, sum *homelabv1.Summary, took time.Duration
 		return // the next repair follows, and its run has the totals
 	}
 
-	line := s.specLabel() + fmt.Sprintf("%s in %s.", strings.Join(s.tally(sum), ", "), Brief(took))
-	verdict := verdict(s, sum)
+	line := s.specLabel() + fmt.Sprintf("%s in %s.", strings.Join(s.resultCounts(sum), ", "), Brief(took))
+	verdict := verdictText(s, sum)
 	switch {
 	case verdict == "":
 	case len(line)+2+len(verdict) > pr.Columns:
@@ -59,7 +59,7 @@ func (pr Printer) report(s *RunState, sum *homelabv1.Summary, took time.Duration
 	}
 	pr.Println(line)
 
-	if complete := s.Snapshot != "" && bad == 0; complete || s.restored() {
+	if complete := s.Snapshot != "" && bad == 0; complete || s.wasRestored() {
 		pr.Println(pr.Wrap("The cluster was restored from snapshot "+s.Snapshot+".", 0))
 	}
 	if sum.GetApiSilent() {
@@ -145,7 +145,7 @@ func (pr Printer) reportGuests(s *RunState) {
 
 		r := row{name: g.name()}
 		r.word, r.colour, r.rest = g.outcome()
-		if first := s.failedAlike(g); first != nil {
+		if first := s.guestWithSameError(g); first != nil {
 			r.rest = strings.Replace(r.rest, g.failed, "for the same reason as "+first.Guest+", on "+g.host, 1)
 		}
 		if tried := s.Tried[g.Guest]; r.rest == "" && len(tried) > 0 {
@@ -178,8 +178,8 @@ func (pr Printer) reportGuests(s *RunState) {
 	}
 }
 
-// failedAlike returns an earlier guest whose error differs only in the names of the guest and its host, or nil.
-func (s *RunState) failedAlike(g *Progress) *Progress {
+// guestWithSameError returns an earlier guest whose error differs only in the names of the guest and its host, or nil.
+func (s *RunState) guestWithSameError(g *Progress) *Progress {
 	for _, key := range s.order {
 		first := s.guests[key]
 		switch {
@@ -193,8 +193,8 @@ func (s *RunState) failedAlike(g *Progress) *Progress {
 	return nil
 }
 
-// tally counts the guests by result. An image counts if it failed, or if the run was only about images.
-func (s *RunState) tally(sum *homelabv1.Summary) []string {
+// resultCounts counts the guests by result. An image counts if it failed, or if the run was only about images.
+func (s *RunState) resultCounts(sum *homelabv1.Summary) []string {
 	n := map[string]int{}
 	images := true
 	for _, g := range s.guests {
@@ -234,8 +234,8 @@ func (s *RunState) tally(sum *homelabv1.Summary) []string {
 	return list
 }
 
-// verdict says whether the run was partial or failed, and what to do next.
-func verdict(s *RunState, sum *homelabv1.Summary) string {
+// verdictText says whether the run was partial or failed, and what to do next.
+func verdictText(s *RunState, sum *homelabv1.Summary) string {
 	var text string
 	switch exit.Code(ApplyExit(sum)) {
 	case exit.Partial:
@@ -246,9 +246,9 @@ func verdict(s *RunState, sum *homelabv1.Summary) string {
 		return ""
 	}
 
-	hosts, only := s.silentHosts()
+	hosts, only := s.unreachableHosts()
 	switch {
-	case s.restored(): // the same command would restore the snapshot again
+	case s.wasRestored(): // the same command would restore the snapshot again
 		return text + ": fix what is listed above, " + remediation.Apply.To("then").ForSpec(s.spec).String()
 	case len(hosts) > 0 && only:
 		return text + ": run the command again when " + human.Enumerate(hosts) + " " + IsAre(len(hosts)) + " back."
@@ -264,8 +264,8 @@ func verdict(s *RunState, sum *homelabv1.Summary) string {
 	return text + "."
 }
 
-// restored reports whether a node has joined the cluster with the snapshot's data.
-func (s *RunState) restored() bool {
+// wasRestored reports whether a node has joined the cluster with the snapshot's data.
+func (s *RunState) wasRestored() bool {
 	for _, g := range s.guests {
 		if slices.ContainsFunc(g.Done, func(a homelabv1.Action) bool { return action.Of(a).Joins }) {
 			return s.Snapshot != ""
@@ -279,9 +279,9 @@ func (s *RunState) failedAtCheck(sum *homelabv1.Summary) bool {
 	return sum.GetFailed() > 0 && sum.GetMutatingCalls() == 0 && !s.acted
 }
 
-// silentHosts returns the unreachable hosts whose guests were skipped. only means that nothing worse happened; other
+// unreachableHosts returns the unreachable hosts whose guests were skipped. only means that nothing worse happened; other
 // skipped guests mostly depend on those hosts.
-func (s *RunState) silentHosts() (hosts []string, only bool) {
+func (s *RunState) unreachableHosts() (hosts []string, only bool) {
 	only = true
 	for _, key := range s.order {
 		g := s.guests[key]

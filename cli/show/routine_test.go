@@ -58,7 +58,7 @@ func TestStandingNotesTakeOneLineOnceTheSpecIsApplied(t *testing.T) {
 	}
 }
 
-func TestAPlanThatOnlyChangesSettingsNamesTheNextCommand(t *testing.T) {
+func TestPlanThatOnlyChangesSettingsNamesTheNextCommand(t *testing.T) {
 	for key, want := range map[string]bool{"heal": true, "": false} {
 		change := &homelabv1.SpecChange{Settings: []*homelabv1.SettingChange{{Key: key, Text: "changed"}}}
 		var out strings.Builder

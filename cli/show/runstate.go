@@ -50,9 +50,9 @@ type RunState struct {
 
 // wait is what a run waits for before it can continue.
 type wait struct {
-	text  string
-	since time.Time
-	limit time.Duration // 0 for none
+	text    string
+	since   time.Time
+	timeout time.Duration // 0 for none
 }
 
 // Progress is the part of a run for one guest, for one image on one host, or for a host itself.
@@ -63,7 +63,7 @@ type Progress struct {
 	working     []*homelabv1.Step // the running steps; an image may have two on one host
 	phase, text string
 	since       time.Time     // of the present step
-	limit       time.Duration // of the present wait; 0 for none
+	timeout     time.Duration // of the present wait; 0 for none
 	expected    time.Duration // of the present step; 0 if unknown
 	begun, end  time.Time
 	Done        []homelabv1.Action
@@ -73,7 +73,7 @@ type Progress struct {
 	note        string // why the guest was left alone: skipped, refused, busy or waiting
 	noteText    string
 	cause       homelabv1.Cause // of the note
-	kept        string          // where the data disks stay if the guest is deleted
+	retainedAt  string          // where the data disks stay if the guest is deleted
 }
 
 // stepTime is the duration of one step.
@@ -90,17 +90,17 @@ func NewRunState(p *homelabv1.Plan) *RunState {
 
 	for _, steps := range imageGroups(p.GetSteps()) {
 		for _, step := range steps {
-			g := s.imageAt(imageName(step), step.GetHost())
+			g := s.imageProgress(imageName(step), step.GetHost())
 			g.Steps = append(g.Steps, step)
 		}
 	}
-	for _, g := range groups(p) { // in the order in which the plan is shown
+	for _, g := range groupByGuest(p) { // in the order in which the plan is shown
 		if len(g.steps)+len(g.changes) > 0 {
-			s.at(g.guest, g.host)
+			s.guestProgress(g.guest, g.host)
 		}
 	}
 
-	homes := homesOf(p)
+	homes := hostsByGuest(p)
 	for _, step := range p.GetSteps() {
 		s.steps[step.GetId()] = step
 		if OnImage(step) {
@@ -108,13 +108,13 @@ func NewRunState(p *homelabv1.Plan) *RunState {
 		}
 		host := homes[step.GetGuest()]
 		if step.GetGuest() == "" {
-			host = placeOf(step)
+			host = guestlessStepHeading(step)
 		}
-		g := s.at(step.GetGuest(), host)
+		g := s.guestProgress(step.GetGuest(), host)
 		g.Steps = append(g.Steps, step)
-		s.widen(g.name(), step.GetHost())
-		if detaches(step) {
-			g.kept = retainedText(step)
+		s.widenColumns(g.name(), step.GetHost())
+		if isDetach(step) {
+			g.retainedAt = retainedText(step)
 		}
 	}
 
@@ -128,7 +128,7 @@ func (s *RunState) addPlanNote(n *homelabv1.Note) {
 	switch n.GetKind() {
 	case homelabv1.NoteKind_NOTE_KIND_SKIPPED, homelabv1.NoteKind_NOTE_KIND_REFUSED, homelabv1.NoteKind_NOTE_KIND_BUSY,
 		homelabv1.NoteKind_NOTE_KIND_WAITING:
-		g := s.at(n.GetGuest(), n.GetHost())
+		g := s.guestProgress(n.GetGuest(), n.GetHost())
 		g.note = Notes[n.GetKind()].Word
 		g.noteText = n.GetText()
 		g.cause = oldtext.NoteCause(n)
@@ -164,16 +164,16 @@ func retainedText(s *homelabv1.Step) string {
 	return fmt.Sprintf("%s %s retained in placeholder VM %d", human.Enumerate(s.GetSlots()), IsAre(len(s.GetSlots())), s.GetHolderVmid())
 }
 
-func (s *RunState) at(guest, host string) *Progress {
+func (s *RunState) guestProgress(guest, host string) *Progress {
 	key := guest
 	if guest == "" {
 		key = "host " + host
 	}
-	return s.entry(key, Progress{Guest: guest, host: host})
+	return s.ensureProgress(key, Progress{Guest: guest, host: host})
 }
 
-// home returns the host of a guest according to the plan, or otherwise.
-func (s *RunState) home(guest, otherwise string) string {
+// hostOfGuest returns the host of a guest according to the plan, or otherwise.
+func (s *RunState) hostOfGuest(guest, otherwise string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if g := s.guests[guest]; g != nil {
@@ -189,18 +189,18 @@ func (s *RunState) columnWidths() [2]int {
 	return s.widths
 }
 
-func (s *RunState) imageAt(image, host string) *Progress {
-	return s.entry("image "+image+" "+host, Progress{image: image, host: host})
+func (s *RunState) imageProgress(image, host string) *Progress {
+	return s.ensureProgress("image "+image+" "+host, Progress{image: image, host: host})
 }
 
-// entry returns the Progress under a key, and adds empty if there is none.
-func (s *RunState) entry(key string, empty Progress) *Progress {
+// ensureProgress returns the Progress under a key, and adds empty if there is none.
+func (s *RunState) ensureProgress(key string, empty Progress) *Progress {
 	g, ok := s.guests[key]
 	if !ok {
 		g = &empty
 		s.guests[key] = g
 		s.order = append(s.order, key)
-		s.widen(g.name(), g.hostColumn())
+		s.widenColumns(g.name(), g.hostColumn())
 	}
 	return g
 }
@@ -218,24 +218,24 @@ func (p *Progress) hostColumn() string {
 	return p.host
 }
 
-// widen makes the columns wide enough for a line.
-func (s *RunState) widen(name, host string) {
+// widenColumns makes the columns wide enough for a line.
+func (s *RunState) widenColumns(name, host string) {
 	s.widths[0] = max(s.widths[0], len(name))
 	s.widths[1] = max(s.widths[1], len(host))
 }
 
-// concerned returns the Progress that an event belongs to, or nil.
-func (s *RunState) concerned(e *homelabv1.Event) *Progress {
+// progressForEvent returns the Progress that an event belongs to, or nil.
+func (s *RunState) progressForEvent(e *homelabv1.Event) *Progress {
 	step := s.steps[e.GetStep()]
 	switch {
 	case e.GetGuest() != "":
-		return s.at(e.GetGuest(), e.GetHost())
+		return s.guestProgress(e.GetGuest(), e.GetHost())
 	case step == nil || step.GetGuest() != "":
 		return nil
 	case OnImage(step):
-		return s.imageAt(imageName(step), step.GetHost())
+		return s.imageProgress(imageName(step), step.GetHost())
 	}
-	return s.at("", placeOf(step))
+	return s.guestProgress("", guestlessStepHeading(step))
 }
 
 // Event records an event, and reports whether anything visible changed.
@@ -244,7 +244,7 @@ func (s *RunState) Event(e *homelabv1.Event, now time.Time) bool {
 	defer s.mu.Unlock()
 	s.heard = true
 	if s.recorded {
-		s.learn(e)
+		s.addStepOrNote(e)
 	}
 
 	step := s.steps[e.GetStep()]
@@ -267,33 +267,33 @@ func (s *RunState) Event(e *homelabv1.Event, now time.Time) bool {
 			s.wait.since = now
 		}
 		s.wait.text = text
-		s.wait.limit = e.GetLimit().AsDuration()
+		s.wait.timeout = e.GetLimit().AsDuration()
 		return changed
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
 		s.wait = wait{}
 		if !style.OnlyWaits {
 			s.acted = true
 		}
-		if g := s.concerned(e); g != nil {
+		if g := s.progressForEvent(e); g != nil {
 			g.working = append(g.working, step)
-			g.phase = wordsOf(step).ColumnPhase()
+			g.phase = actionInfo(step).ColumnPhase()
 			g.text = ""
 			g.since = now
-			g.limit = e.GetLimit().AsDuration()
+			g.timeout = e.GetLimit().AsDuration()
 			g.expected = e.GetExpected().AsDuration()
 			if onlyChecked := len(g.Done) == 1 && checksAll(g.Done[0]); g.begun.IsZero() || onlyChecked {
 				g.begun = at
 			}
 		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:
-		return s.progressed(e)
+		return s.updateProgress(e)
 	case homelabv1.EventKind_EVENT_KIND_NOTE:
 		s.addNote(e)
 		return false
 	case homelabv1.EventKind_EVENT_KIND_STEP_DONE:
 		s.ended[e.GetStep()] = true
-		if g := s.concerned(e); g != nil {
-			g.ended(step, at)
+		if g := s.progressForEvent(e); g != nil {
+			g.recordStepEnd(step, at)
 			g.Done = append(g.Done, step.GetAction())
 			g.stepTimes = append(g.stepTimes, stepTime{step.GetAction(), e.GetTook().AsDuration(), at})
 		}
@@ -302,8 +302,8 @@ func (s *RunState) Event(e *homelabv1.Event, now time.Time) bool {
 		if e.GetNote() == action.Needless {
 			return false
 		}
-		if g := s.concerned(e); g != nil {
-			g.ended(step, at)
+		if g := s.progressForEvent(e); g != nil {
+			g.recordStepEnd(step, at)
 			if g.failed == "" && e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
 				g.failed = e.GetText()
 			} else if g.failed == "" && g.note == "" {
@@ -319,14 +319,14 @@ func (s *RunState) Event(e *homelabv1.Event, now time.Time) bool {
 	return true
 }
 
-// ended records the end of a step. The phase becomes that of a step that still runs.
-func (p *Progress) ended(step *homelabv1.Step, at time.Time) {
+// recordStepEnd records the end of a step. The phase becomes that of a step that still runs.
+func (p *Progress) recordStepEnd(step *homelabv1.Step, at time.Time) {
 	p.phase = ""
 	p.text = ""
 	p.end = at
 	p.working = slices.DeleteFunc(p.working, func(w *homelabv1.Step) bool { return w.GetId() == step.GetId() })
 	if n := len(p.working); n > 0 {
-		p.phase = wordsOf(p.working[n-1]).ColumnPhase()
+		p.phase = actionInfo(p.working[n-1]).ColumnPhase()
 	}
 }
 
@@ -336,8 +336,8 @@ var duration = regexp.MustCompile(`\b((\d+h)?(\d+m)?\d+(\.\d+)?(h|m|s|ms)|\d+ (s
 // line.
 func withoutDurations(text string) string { return duration.ReplaceAllString(text, "") }
 
-func (s *RunState) progressed(e *homelabv1.Event) bool {
-	g := s.concerned(e)
+func (s *RunState) updateProgress(e *homelabv1.Event) bool {
+	g := s.progressForEvent(e)
 	if g == nil {
 		return false
 	}
@@ -354,7 +354,7 @@ func (s *RunState) progressed(e *homelabv1.Event) bool {
 	}
 	g.text = e.GetText()
 	if e.GetLimit() != nil {
-		g.limit = e.GetLimit().AsDuration()
+		g.timeout = e.GetLimit().AsDuration()
 	}
 	return changed
 }
@@ -421,8 +421,8 @@ func (s *RunState) ActiveGuests() []string {
 	return list
 }
 
-// finished reports whether all steps of a guest have ended.
-func (s *RunState) finished(g *Progress) bool {
+// isFinished reports whether all steps of a guest have ended.
+func (s *RunState) isFinished(g *Progress) bool {
 	if g.phase != "" {
 		return false
 	}
@@ -446,17 +446,17 @@ func (s *RunState) resultAt(e *homelabv1.Event) (word string, took time.Duration
 	needless := e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED && e.GetNote() == action.Needless
 	ends := e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_DONE || needless
 	g := s.guests[s.steps[e.GetStep()].GetGuest()]
-	if !ends || g == nil || !s.finished(g) {
+	if !ends || g == nil || !s.isFinished(g) {
 		return "", 0
 	}
-	if g.failed != "" || g.note != "" || onlyDownloads(g.Steps) {
+	if g.failed != "" || g.note != "" || hasOnlyDownloads(g.Steps) {
 		return "", 0
 	}
 	return cmp.Or(g.Effects(), "done"), g.end.Sub(g.begun)
 }
 
-// waitsFor describes what a guest's next step waits for, or returns "".
-func (s *RunState) waitsFor(g *Progress) string {
+// waitText describes what a guest's next step waits for, or returns "".
+func (s *RunState) waitText(g *Progress) string {
 	for _, step := range g.Steps {
 		if s.ended[step.GetId()] {
 			continue
@@ -531,7 +531,7 @@ func (p *Progress) Effects() string {
 
 // restarts reports whether the guest restarts for new settings, or migrates.
 func (p *Progress) restarts() bool {
-	return slices.ContainsFunc(p.Steps, staysMember)
+	return slices.ContainsFunc(p.Steps, staysInCluster)
 }
 
 // outcome returns a guest's result in a word or two, its colour, and the reason for anything that was not done.
@@ -552,8 +552,8 @@ func (p *Progress) outcome() (word, colour, text string) {
 		return "done", terminal.Green, ""
 	case effects == words.Delete.Did && losesData(p.Steps):
 		return effects, terminal.Green, "with its data disks"
-	case effects == words.Delete.Did && p.kept != "":
-		return effects, terminal.Green, p.kept
+	case effects == words.Delete.Did && p.retainedAt != "":
+		return effects, terminal.Green, p.retainedAt
 	}
 	return effects, terminal.Green, ""
 }

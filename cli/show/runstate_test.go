@@ -26,43 +26,43 @@ func TestOneStateIsOneLine(t *testing.T) {
 	}
 }
 
-func TestARunThatFailsInACheckSaysThatNothingWasChanged(t *testing.T) {
+func TestRunThatFailsInACheckSaysThatNothingWasChanged(t *testing.T) {
 	for do, want := range map[homelabv1.Action]string{homelabv1.Action_ACTION_CHECK: "No VM was changed.", homelabv1.Action_ACTION_UPDATE: "Partial:"} {
 		s := NewRunState(&homelabv1.Plan{Steps: []*homelabv1.Step{{Id: "step", Action: do, Guest: "k3s-1", Host: "pve1"}}})
 		for _, kind := range []homelabv1.EventKind{homelabv1.EventKind_EVENT_KIND_STEP_STARTED, homelabv1.EventKind_EVENT_KIND_STEP_FAILED} {
 			s.Event(&homelabv1.Event{Kind: kind, Step: "step", Guest: "k3s-1", Host: "pve1", Text: "no space"}, time.Now())
 		}
-		if got := verdict(s, &homelabv1.Summary{Failed: 1, SomethingHealthy: true}); !strings.HasPrefix(got, want) {
+		if got := verdictText(s, &homelabv1.Summary{Failed: 1, SomethingHealthy: true}); !strings.HasPrefix(got, want) {
 			t.Errorf("verdict after a failed %s = %q, want the prefix %q", do, got, want)
 		}
 	}
 }
 
-func TestARestoreThatWorkedIsNotToBeRepeated(t *testing.T) {
+func TestSuccessfulRestoreIsNotToBeRepeated(t *testing.T) {
 	s := NewRunState(&homelabv1.Plan{Steps: []*homelabv1.Step{{Id: "step", Action: homelabv1.Action_ACTION_RESTORE, Guest: "k3s-1", Host: "pve1"}}})
 	s.Snapshot = "first"
 	s.Event(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_DONE, Step: "step", Guest: "k3s-1", Host: "pve1"}, time.Now())
-	if got, want := verdict(s, &homelabv1.Summary{Done: 1, Refused: 1}), "Partial: fix what is listed above, then: hlctl apply"; got != want {
+	if got, want := verdictText(s, &homelabv1.Summary{Done: 1, Refused: 1}), "Partial: fix what is listed above, then: hlctl apply"; got != want {
 		t.Errorf("verdict = %q, want %q", got, want)
 	}
 }
 
-func TestAnErrorOfSeveralGuestsIsShownOnce(t *testing.T) {
+func TestErrorOfSeveralGuestsIsShownOnce(t *testing.T) {
 	s := NewRunState(&homelabv1.Plan{})
-	first := s.at("k3s-1", "pve1")
-	same := s.at("k3s-2", "pve2")
-	other := s.at("k3s-3", "pve3")
+	first := s.guestProgress("k3s-1", "pve1")
+	same := s.guestProgress("k3s-2", "pve2")
+	other := s.guestProgress("k3s-3", "pve3")
 	first.failed = "check k3s-1 on pve1: no file"
 	same.failed = "check k3s-2 on pve2: no file"
 	other.failed = "check k3s-3 on pve3: no space"
 	for g, want := range map[*Progress]*Progress{first: nil, same: first, other: nil} {
-		if got := s.failedAlike(g); got != want {
+		if got := s.guestWithSameError(g); got != want {
 			t.Errorf("%s failed like %v, want %v", g.Guest, got, want)
 		}
 	}
 }
 
-func TestTheTimeOfAGuestBeginsWithItsTurn(t *testing.T) {
+func TestGuestTimeBeginsWithItsOwnUpdate(t *testing.T) {
 	s := NewRunState(&homelabv1.Plan{Steps: []*homelabv1.Step{
 		{Id: "check", Action: homelabv1.Action_ACTION_CHECK, Guest: "k3s-2"}, {Id: "update", Action: homelabv1.Action_ACTION_UPDATE, Guest: "k3s-2"},
 	}})
@@ -85,7 +85,7 @@ func TestKubectlIsUpdatedAfterANewAddress(t *testing.T) {
 	}
 }
 
-func TestAWarningOfTheRunItselfIsReported(t *testing.T) {
+func TestWarningOfTheRunItselfIsReported(t *testing.T) {
 	s := NewRunState(&homelabv1.Plan{Notes: []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_WARNING, Text: "of the plan"}}})
 	s.addNote(&homelabv1.Event{Note: "warning", Text: "of the plan"})
 	s.addNote(&homelabv1.Event{Note: "info", Text: "a remark"})

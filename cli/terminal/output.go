@@ -41,7 +41,7 @@ func (t *Terminal) printYAML(v any) error {
 	if err := yaml.Unmarshal(data, &node); err != nil {
 		return err
 	}
-	plainStyle(&node)
+	setPlainStyle(&node)
 
 	enc := yaml.NewEncoder(t.Out)
 	enc.SetIndent(2)
@@ -51,11 +51,11 @@ func (t *Terminal) printYAML(v any) error {
 	return enc.Close()
 }
 
-// plainStyle drops JSON's brackets and the quotes that YAML does not need.
-func plainStyle(n *yaml.Node) {
+// setPlainStyle drops JSON's brackets and the quotes that YAML does not need.
+func setPlainStyle(n *yaml.Node) {
 	n.Style = 0
 	for _, c := range n.Content {
-		plainStyle(c)
+		setPlainStyle(c)
 	}
 }
 

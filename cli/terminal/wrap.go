@@ -19,7 +19,7 @@ func (t *Terminal) Wrap(text string, indent int) string {
 		}
 
 		column := 0
-		for _, word := range wordsOf(line, width) {
+		for _, word := range splitWords(line, width) {
 			n := len([]rune(word))
 			if column > 0 && column+1+n > width {
 				b.WriteString("\n" + strings.Repeat(" ", indent))
@@ -71,9 +71,9 @@ var programs = []string{
 // unit matches a word that begins with the unit of a size.
 var unit = regexp.MustCompile(`^[KMGT]iB\b`)
 
-// wordsOf splits a line into words. A size with its unit counts as one word. So does a command, which people copy: after a
+// splitWords splits a line into words. A size with its unit counts as one word. So does a command, which people copy: after a
 // colon always, and within a sentence if it fits.
-func wordsOf(line string, width int) []string {
+func splitWords(line string, width int) []string {
 	words := strings.Fields(line)
 	for i := 0; i < len(words); i++ {
 		if i > 0 && unit.MatchString(words[i]) {

@@ -2,21 +2,21 @@ package terminal
 
 import "testing"
 
-func TestACommandStaysOnOneLine(t *testing.T) {
+func TestCommandStaysOnOneLine(t *testing.T) {
 	got := (&Terminal{Columns: 40}).Wrap("it is kept; to delete it: hlctl guests delete web; or leave it as it is", 2)
 	if want := "it is kept; to delete it:\n  hlctl guests delete web; or leave it\n  as it is"; got != want {
 		t.Errorf("Wrap = %q, want %q", got, want)
 	}
 }
 
-func TestASizeStaysWithItsUnit(t *testing.T) {
+func TestSizeStaysWithItsUnit(t *testing.T) {
 	got := (&Terminal{Columns: 30}).Wrap("its disk is kept in VM 299 (8 GiB)", 0)
 	if want := "its disk is kept in VM 299\n(8 GiB)"; got != want {
 		t.Errorf("Wrap = %q, want %q", got, want)
 	}
 }
 
-func TestACommandThatIsTooLongIsNotBroken(t *testing.T) {
+func TestCommandThatIsTooLongIsNotBroken(t *testing.T) {
 	for _, command := range []string{
 		"hlctl --spec trial guests recreate --outdated media --destroy media",
 		"qm set 298 --scsi1 VOLUME; qm set 201 --delete scsi1",

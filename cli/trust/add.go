@@ -77,7 +77,7 @@ To revoke all certificates of a user: hlctl trust revoke viewer@NAME`,
 
 			a.id.Name = args[0]
 			a.folder = accessFolder(cmp.Or(out, args[0]))
-			return a.give(cmd.Context(), env, c)
+			return a.writeAccessFolder(cmd.Context(), env, c)
 		},
 	}
 
@@ -104,9 +104,9 @@ func parseValid(s string) (time.Duration, error) {
 	return life, nil
 }
 
-// give writes the folder, and says what to do with it. It leaves no files unless a controller accepts them.
-func (a access) give(ctx context.Context, env *command.Env, c client.Context) error {
-	if err := a.check(c); err != nil {
+// writeAccessFolder writes the folder, and says what to do with it. It leaves no files unless a controller accepts them.
+func (a access) writeAccessFolder(ctx context.Context, env *command.Env, c client.Context) error {
+	if err := a.checkRequest(c); err != nil {
 		return err
 	}
 
@@ -131,15 +131,15 @@ func (a access) give(ctx context.Context, env *command.Env, c client.Context) er
 	if err != nil {
 		return fmt.Errorf("no access was given: %w", errors.Join(err, undo()))
 	}
-	doc, until, err := a.introduce(ctx, env, c)
+	doc, until, err := a.callController(ctx, env, c)
 	if err != nil {
 		return fmt.Errorf("no access was given: %w", errors.Join(err, undo()))
 	}
 	return env.Print(doc, func() { a.show(env, doc, until) })
 }
 
-// check refuses a request that cannot succeed, before the user types a passphrase.
-func (a access) check(c client.Context) error {
+// checkRequest refuses a request that cannot succeed, before the user types a passphrase.
+func (a access) checkRequest(c client.Context) error {
 	if err := checkRole(a.id.Role); err != nil {
 		return err
 	}
@@ -152,9 +152,9 @@ func (a access) check(c client.Context) error {
 	return a.folder.checkFree(a.id)
 }
 
-// introduce calls a controller with the new folder. That proves that the folder works, and makes the controller
+// callController calls a controller with the new folder. That proves that the folder works, and makes the controller
 // record the certificate: only then can it be revoked by name, and does a rotation of the root wait for it.
-func (a access) introduce(ctx context.Context, env *command.Env, c client.Context) (doc accessDoc, until time.Time, err error) {
+func (a access) callController(ctx context.Context, env *command.Env, c client.Context) (doc accessDoc, until time.Time, err error) {
 	handed := &client.Client{Config: a.folder.config(), Warnings: env.ErrOut}
 	theirs, err := handed.LoadContext()
 	if err != nil {

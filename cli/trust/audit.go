@@ -105,7 +105,7 @@ func showAudit(env *command.Env, entries []*controllerv1.AuditEntry) {
 		// The targets of a call are too wide for a column of their own, so they go into the last column.
 		what := callText(e)
 		about := ""
-		if on := onText(e.GetOn()); on != "" {
+		if on := targetsText(e.GetOn()); on != "" {
 			about = "on " + on
 		}
 		if utf8.RuneCountInString(what) > widestCall {
@@ -153,8 +153,8 @@ func methodWords(method string) string {
 
 var wordStart = regexp.MustCompile(`[A-Z]`)
 
-// onText names the first targets of a call.
-func onText(on []string) string {
+// targetsText names the first targets of a call.
+func targetsText(on []string) string {
 	const shown = 3
 	if len(on) <= shown {
 		return strings.Join(on, ", ")

@@ -55,7 +55,7 @@ Without the root key, run as root on the controller's host: hl-controller issue-
 				}
 			case known && asked.Name != own.Name:
 				fmt.Fprintf(env.ErrOut, "You are still %s. This does the same as: hlctl trust add %s --role %s\n", own, id.Name, id.Role)
-				return access{id: id, life: life, folder: accessFolder(id.Name), root: root}.give(cmd.Context(), env, c)
+				return access{id: id, life: life, folder: accessFolder(id.Name), root: root}.writeAccessFolder(cmd.Context(), env, c)
 			}
 
 			ca, err := root.load(cmd.Context(), env, c)

@@ -45,7 +45,7 @@ controller or a root. To replace the root: hlctl trust rotate-ca`,
 			}
 			resp, err := client.Ask(cmd.Context(), c.RevokeCertificate, req)
 			if err != nil {
-				own, gone := revokedOwn(cmd.Context(), env, c, args[0], err)
+				own, gone := ownRevokedCertificate(cmd.Context(), env, c, args[0], err)
 				if !gone {
 					return err
 				}
@@ -83,9 +83,9 @@ controller or a root. To replace the root: hlctl trust rotate-ca`,
 	}
 }
 
-// revokedOwn reports whether a failed call has revoked the user's own certificate, which cuts the connection before
+// ownRevokedCertificate reports whether a failed call has revoked the user's own certificate, which cuts the connection before
 // the answer. own is that certificate's serial number.
-func revokedOwn(ctx context.Context, env *command.Env, c *client.Controller, asked string, err error) (own string, gone bool) {
+func ownRevokedCertificate(ctx context.Context, env *command.Env, c *client.Controller, asked string, err error) (own string, gone bool) {
 	_, creds, load := env.Credentials()
 	if load != nil || !errors.Is(err, errdefs.ErrUnavailable) {
 		return "", false

@@ -126,10 +126,10 @@ func (r *rotation) run(ctx context.Context) error {
 		return fmt.Errorf("the context's ca and the root's certificate are the same file, %s: copy it, and name the copy as ca in %s", r.c.CA, r.c.Where)
 	}
 
-	if err := r.endSwap(); err != nil {
+	if err := r.finishInterruptedSwap(); err != nil {
 		return err
 	}
-	begun, err := Exists(r.files.next().cert)
+	begun, err := Exists(r.files.nextPaths().cert)
 	if err != nil {
 		return err
 	}
@@ -148,7 +148,7 @@ func (r *rotation) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	root, ending, err := r.onlyDropLeft(trusted)
+	root, ending, err := r.rootIfOnlyDropIsLeft(trusted)
 	if err != nil {
 		return err
 	}
@@ -176,12 +176,12 @@ func (r *rotation) run(ctx context.Context) error {
 	}
 
 	r.doc.Root = rootDoc{root.Subject.CommonName, pki.RootHash(root), terminal.TimeOrNull(root.NotAfter), r.files.cert, r.files.key}
-	if err := r.drop(ctx, c, root); err != nil {
+	if err := r.dropOldRoot(ctx, c, root); err != nil {
 		return err
 	}
 
 	if idle {
-		r.say("There is nothing to finish: %q is the only trusted root. To replace it: hlctl trust rotate-ca", root.Subject.CommonName)
+		r.printLine("There is nothing to finish: %q is the only trusted root. To replace it: hlctl trust rotate-ca", root.Subject.CommonName)
 	}
 	if err := r.env.Print(r.doc, func() {}); err != nil {
 		return err
@@ -192,16 +192,16 @@ func (r *rotation) run(ctx context.Context) error {
 	return nil
 }
 
-// say prints a line, unless the output is JSON or YAML.
-func (r *rotation) say(format string, args ...any) {
+// printLine prints a line, unless the output is JSON or YAML.
+func (r *rotation) printLine(format string, args ...any) {
 	if r.env.Format == "table" {
 		r.env.Printf(format+"\n", args...)
 	}
 }
 
-// onlyDropLeft returns our root, and reports whether only the last step is left: our root is the latest of several
+// rootIfOnlyDropIsLeft returns our root, and reports whether only the last step is left: our root is the latest of several
 // trusted roots.
-func (r *rotation) onlyDropLeft(trusted *controllerv1.TrustResponse) (*x509.Certificate, bool, error) {
+func (r *rotation) rootIfOnlyDropIsLeft(trusted *controllerv1.TrustResponse) (*x509.Certificate, bool, error) {
 	root, err := readCert(r.files.cert)
 	if err != nil {
 		return nil, false, err
@@ -226,13 +226,13 @@ func (r *rotation) introduceRoot(ctx context.Context, c *client.Controller, old 
 		return nil, err
 	}
 	root := next.Certificate()
-	r.say("1. The new root is %q, valid until %s: %s", root.Subject.CommonName, terminal.Day(root.NotAfter, false), r.files.next().cert)
+	r.printLine("1. The new root is %q, valid until %s: %s", root.Subject.CommonName, terminal.Day(root.NotAfter, false), r.files.nextPaths().cert)
 
-	issuing, err := r.offer(ctx, c, root, voucher)
+	issuing, err := r.offerRoot(ctx, c, root, voucher)
 	if err != nil {
 		return nil, err
 	}
-	r.say("2. All controllers are reachable: %s", strings.Join(r.doc.Controllers, ", "))
+	r.printLine("2. All controllers are reachable: %s", strings.Join(r.doc.Controllers, ", "))
 
 	req := &controllerv1.AddRootRequest{Sha256: pki.RootHash(root)}
 	for _, i := range issuing {
@@ -252,18 +252,18 @@ func (r *rotation) introduceRoot(ctx context.Context, c *client.Controller, old 
 	if err != nil {
 		return nil, err
 	}
-	r.say("3. Both roots are trusted.")
+	r.printLine("3. Both roots are trusted.")
 	others := slices.DeleteFunc(added.GetHolders(), func(h *controllerv1.TrustHolder) bool { return h.GetHolder() == r.me })
 	r.reportSubjects(others)
 
-	if err := r.renew(ctx, next, added.GetRoots()); err != nil {
+	if err := r.renewUserCertificate(ctx, next, added.GetRoots()); err != nil {
 		return nil, err
 	}
-	kept, err := r.swap(old)
+	kept, err := r.swapRootFiles(old)
 	if err != nil {
 		return nil, err
 	}
-	r.say("   The new root is in %s and %s. The old root is in %s", r.files.cert, r.files.key, strings.Join(kept, " and "))
+	r.printLine("   The new root is in %s and %s. The old root is in %s", r.files.cert, r.files.key, strings.Join(kept, " and "))
 	r.doc.Kept = kept
 	return root, nil
 }
@@ -284,14 +284,14 @@ func (r *rotation) newRoot(ctx context.Context, old *x509.Certificate) (*pki.CA,
 	case there:
 		was, r.secret, err = unsealRoot(ctx, r.env, r.files.cert, r.files.key)
 	default:
-		r.say("The root key %s does not exist.", r.files.key)
+		r.printLine("The root key %s does not exist.", r.files.key)
 		r.secret, err = NewPassphrase(ctx, r.env, old.Subject.Organization[0], "")
 	}
 	if err != nil {
 		return nil, nil, err
 	}
 
-	files := r.files.next()
+	files := r.files.nextPaths()
 	begun, err := Exists(files.cert)
 	if err != nil {
 		return nil, nil, err
@@ -314,9 +314,9 @@ func (r *rotation) newRoot(ctx context.Context, old *x509.Certificate) (*pki.CA,
 	return next, voucher, err
 }
 
-// offer sends the new root to the controllers, and returns their issuing CAs. A proof with the fleet key shows that
+// offerRoot sends the new root to the controllers, and returns their issuing CAs. A proof with the fleet key shows that
 // those CAs are genuine.
-func (r *rotation) offer(ctx context.Context, c *client.Controller, root *x509.Certificate, voucher []byte) ([]*controllerv1.IssuingCertificate, error) {
+func (r *rotation) offerRoot(ctx context.Context, c *client.Controller, root *x509.Certificate, voucher []byte) ([]*controllerv1.IssuingCertificate, error) {
 	text, err := textfile.ReadRaw(r.fleetKey)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("your copy of the fleet key %s does not exist; copy it from a controller (%s/%s), and name it with --fleet-key", r.fleetKey, onhost.ControllerState, FleetKeyFile)
@@ -374,14 +374,14 @@ func (r *rotation) reportSubjects(subjects []*controllerv1.TrustHolder) {
 		{"off", "offline, will be renewed on return"}, {"person", "waiting for a new certificate from you"},
 	} {
 		if names := by[line.state]; len(names) > 0 {
-			r.say("   %s: %s", line.label, r.env.Wrap(strings.Join(names, ", "), len(line.label)+5))
+			r.printLine("   %s: %s", line.label, r.env.Wrap(strings.Join(names, ", "), len(line.label)+5))
 		}
 	}
 }
 
-// renew signs a certificate for the user's key with the new root. Before that certificate replaces the old one,
+// renewUserCertificate signs a certificate for the user's key with the new root. Before that certificate replaces the old one,
 // renew tries it at every controller, while it trusts only the new root.
-func (r *rotation) renew(ctx context.Context, next *pki.CA, bundle []byte) error {
+func (r *rotation) renewUserCertificate(ctx context.Context, next *pki.CA, bundle []byte) error {
 	creds, err := rpc.LoadTLS(r.c.CA, r.c.Cert, r.c.Key)
 	if err != nil {
 		return err
@@ -396,8 +396,8 @@ func (r *rotation) renew(ctx context.Context, next *pki.CA, bundle []byte) error
 	if err != nil {
 		return err
 	}
-	tried := marked(r.c.Cert, "next")
-	root := marked(r.c.CA, "next")
+	tried := insertBeforeExtension(r.c.Cert, "next")
+	root := insertBeforeExtension(r.c.CA, "next")
 	if err := errors.Join(durable.Write(tried, cert), durable.Write(root, next.Cert())); err != nil {
 		return err
 	}
@@ -431,16 +431,16 @@ func (r *rotation) renew(ctx context.Context, next *pki.CA, bundle []byte) error
 		return err
 	}
 	// Write the bundle before the certificate, because it has both roots.
-	if err := errors.Join(durable.Write(marked(r.c.Cert, "old"), was), durable.Write(r.c.CA, bundle), durable.Write(r.c.Cert, cert)); err != nil {
+	if err := errors.Join(durable.Write(insertBeforeExtension(r.c.Cert, "old"), was), durable.Write(r.c.CA, bundle), durable.Write(r.c.Cert, cert)); err != nil {
 		return err
 	}
 	r.doc.Certificate = &certFile{r.c.Cert, terminal.TimeOrNull(fresh.NotAfter())}
-	r.say("4. You have a new certificate, valid until %s: %s", terminal.Day(fresh.NotAfter(), false), r.c.Cert)
+	r.printLine("4. You have a new certificate, valid until %s: %s", terminal.Day(fresh.NotAfter(), false), r.c.Cert)
 	return errors.Join(os.Remove(tried), os.Remove(root))
 }
 
-// drop runs the last step, which ends the trust in the old root.
-func (r *rotation) drop(ctx context.Context, c *client.Controller, root *x509.Certificate) error {
+// dropOldRoot runs the last step, which ends the trust in the old root.
+func (r *rotation) dropOldRoot(ctx context.Context, c *client.Controller, root *x509.Certificate) error {
 	resp, err := client.Ask(ctx, c.DropRoots, &controllerv1.DropRootsRequest{Sha256: pki.RootHash(root), Force: r.finish})
 	if err != nil {
 		return err
@@ -448,22 +448,22 @@ func (r *rotation) drop(ctx context.Context, c *client.Controller, root *x509.Ce
 
 	r.doc.Dropped = resp.GetDropped()
 	if !r.doc.Dropped {
-		r.say("5. The old root is still trusted, because some users or hosts depend on it.")
+		r.printLine("5. The old root is still trusted, because some users or hosts depend on it.")
 		r.reportSubjects(resp.GetHolders())
 		for _, h := range resp.GetHolders() {
 			if h.GetState() == controllerv1.TrustState_TRUST_STATE_PERSON {
 				role, name, _ := strings.Cut(h.GetHolder(), "@")
-				r.say("   To create new credentials for %s: hlctl trust add %s --role %s", name, name, role)
+				r.printLine("   To create new credentials for %s: hlctl trust add %s --role %s", name, name, role)
 			}
 		}
-		r.say("   When they have new certificates: hlctl trust rotate-ca. To lock them out: hlctl trust rotate-ca --finish")
+		r.printLine("   When they have new certificates: hlctl trust rotate-ca. To lock them out: hlctl trust rotate-ca --finish")
 		return nil
 	}
 
 	if err := durable.Write(r.c.CA, resp.GetRoots()); err != nil {
 		return err
 	}
-	r.say("5. The old root is no longer trusted.")
+	r.printLine("5. The old root is no longer trusted.")
 	r.reportSubjects(resp.GetHolders())
 	r.doc.WaitsFor = []string{}
 	return nil

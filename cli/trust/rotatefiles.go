@@ -19,24 +19,26 @@ import (
 // rootFiles are the paths of the root's certificate and key.
 type rootFiles struct{ cert, key string }
 
-// next returns the paths for the root that will replace this one.
-func (f rootFiles) next() rootFiles { return rootFiles{marked(f.cert, "next"), marked(f.key, "next")} }
-
-// kept returns the paths that a root gets after it is replaced.
-func (f rootFiles) kept(root *x509.Certificate) rootFiles {
-	return rootFiles{marked(f.cert, pki.RootHash(root)[:8]), marked(f.key, pki.RootHash(root)[:8])}
+// nextPaths returns the paths for the root that will replace this one.
+func (f rootFiles) nextPaths() rootFiles {
+	return rootFiles{insertBeforeExtension(f.cert, "next"), insertBeforeExtension(f.key, "next")}
 }
 
-// marked inserts a word before a file's extension.
-func marked(file, word string) string {
+// archivedPaths returns the paths that a root gets after it is replaced.
+func (f rootFiles) archivedPaths(root *x509.Certificate) rootFiles {
+	return rootFiles{insertBeforeExtension(f.cert, pki.RootHash(root)[:8]), insertBeforeExtension(f.key, pki.RootHash(root)[:8])}
+}
+
+// insertBeforeExtension inserts a word before a file's extension.
+func insertBeforeExtension(file, word string) string {
 	ext := filepath.Ext(file)
 	return strings.TrimSuffix(file, ext) + "-" + word + ext
 }
 
-// swap copies the old root's files to names with a part of its hash, and moves the new root's files into their
-// place. It moves the certificate last, so that endSwap can detect an interrupted swap.
-func (r *rotation) swap(old *x509.Certificate) ([]string, error) {
-	kept := r.files.kept(old)
+// swapRootFiles copies the old root's files to names with a part of its hash, and moves the new root's files into their
+// place. It moves the certificate last, so that finishInterruptedSwap can detect an interrupted swap.
+func (r *rotation) swapRootFiles(old *x509.Certificate) ([]string, error) {
+	kept := r.files.archivedPaths(old)
 	files := []string{}
 	for from, to := range map[string]string{r.files.cert: kept.cert, r.files.key: kept.key} {
 		data, err := textfile.ReadRaw(from)
@@ -53,15 +55,15 @@ func (r *rotation) swap(old *x509.Certificate) ([]string, error) {
 	}
 	slices.Sort(files)
 
-	if err := os.Rename(r.files.next().key, r.files.key); err != nil {
+	if err := os.Rename(r.files.nextPaths().key, r.files.key); err != nil {
 		return nil, err
 	}
-	return files, os.Rename(r.files.next().cert, r.files.cert)
+	return files, os.Rename(r.files.nextPaths().cert, r.files.cert)
 }
 
-// endSwap finishes an interrupted swap. It also removes a new key without a certificate, which has signed nothing.
-func (r *rotation) endSwap() error {
-	next := r.files.next()
+// finishInterruptedSwap finishes an interrupted swap. It also removes a new key without a certificate, which has signed nothing.
+func (r *rotation) finishInterruptedSwap() error {
+	next := r.files.nextPaths()
 	cert, err := Exists(next.cert)
 	if err != nil {
 		return err

@@ -76,7 +76,7 @@ issued it.`,
 func showTrust(env *command.Env, resp *controllerv1.TrustResponse) {
 	var rows [][]terminal.Cell
 	for _, s := range append(resp.GetAuthorities(), resp.GetCertificates()...) {
-		rows = append(rows, []terminal.Cell{terminal.Plain(s.GetRole()), terminal.Plain(shortName(s)), terminal.Plain(shortSerial(s.GetSerial())), ends(env, s), terminal.Plain(s.GetHow())})
+		rows = append(rows, []terminal.Cell{terminal.Plain(s.GetRole()), terminal.Plain(shortName(s)), terminal.Plain(shortSerial(s.GetSerial())), expiryCell(env, s), terminal.Plain(s.GetHow())})
 	}
 	env.Table([]string{"ROLE", "NAME", "SERIAL", "EXPIRES", "SOURCE"}, rows)
 	if n := resp.GetRevocations(); n > 0 {
@@ -100,7 +100,7 @@ const shownDigits = 12
 
 func shortSerial(serial string) string { return serial[:min(len(serial), shownDigits)] }
 
-func ends(env *command.Env, s *controllerv1.CertificateStatus) terminal.Cell {
+func expiryCell(env *command.Env, s *controllerv1.CertificateStatus) terminal.Cell {
 	end := terminal.Time(s.GetNotAfter())
 	switch left := end.Sub(env.Now()); {
 	case s.GetRevoked() != nil:

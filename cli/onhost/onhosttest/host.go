@@ -147,7 +147,7 @@ func (h *Host) Daemon(service string) (d Daemon) {
 	defer h.Unlock()
 	role := strings.TrimSuffix(strings.TrimPrefix(service, "hl-"), ".service")
 	_ = yaml.Unmarshal([]byte(h.Files["/etc/homelab/"+role+".yaml"]), &d)
-	if cert, _ := onhost.CertificateIn(h.Files[stateOf(role)+role+".crt"]); cert != nil {
+	if cert, _ := onhost.CertificateIn(h.Files[stateDir(role)+role+".crt"]); cert != nil {
 		d.Serial = pki.Serial(cert)
 	}
 	if h.Units[service].Active && !h.Off {
@@ -192,7 +192,7 @@ func (h *Host) Everything() string {
 }
 
 func (h *Host) run(c remotetest.Command) int {
-	argv, err := words(c)
+	argv, err := commandWords(c)
 	if err != nil {
 		fmt.Fprintln(c.Stderr, err)
 		return 1
@@ -249,9 +249,9 @@ type fault struct {
 
 func (f fault) Error() string { return f.text }
 
-// words are a command line as it is remembered. One that depends on the host's language is
+// commandWords are a command line as it is remembered. One that depends on the host's language is
 // an error, and a dpkg that ends with the connection.
-func words(c remotetest.Command) ([]string, error) {
+func commandWords(c remotetest.Command) ([]string, error) {
 	if file, mode, _, ok := c.Put(); ok {
 		return []string{"put", file, mode}, nil
 	}
@@ -283,5 +283,5 @@ func (h *Host) answer(line string, argv []string, input string) (string, error) 
 	if slices.Contains(h.Missing, argv[0]) || slices.Contains(h.Missing, strings.TrimPrefix(line, "sh -c command -v ")) {
 		return "", fault{127, "env: '" + argv[0] + "': No such file or directory"}
 	}
-	return h.program(line, argv, input)
+	return h.runProgram(line, argv, input)
 }

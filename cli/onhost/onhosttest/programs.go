@@ -18,8 +18,8 @@ import (
 	"github.com/homeiac/homelab/cli/onhost"
 )
 
-// program runs one fake program. The caller holds the lock.
-func (h *Host) program(line string, argv []string, input string) (string, error) {
+// runProgram runs one fake program. The caller holds the lock.
+func (h *Host) runProgram(line string, argv []string, input string) (string, error) {
 	last := argv[len(argv)-1]
 	switch {
 	case line == "hostname":
@@ -131,7 +131,7 @@ func (h *Host) dpkg(verb, what string) (string, error) {
 		}
 		for name, u := range h.Units {
 			if u.Active {
-				_ = h.begin(name)
+				_ = h.startService(name)
 			}
 		}
 
@@ -200,7 +200,7 @@ func (h *Host) systemctl(verb string, args []string) (string, error) {
 		u.Enabled = u.Enabled || verb == "enable"
 		startsNow := slices.Contains(args, "--now") && !u.Active
 		if verb == "restart" || startsNow {
-			if err := h.begin(name); err != nil && !slices.Contains(args, "--no-block") {
+			if err := h.startService(name); err != nil && !slices.Contains(args, "--no-block") {
 				return "", err
 			}
 		}
@@ -212,8 +212,8 @@ func (h *Host) systemctl(verb string, args []string) (string, error) {
 	return "", nil
 }
 
-// begin starts a service, or restarts it.
-func (h *Host) begin(name string) error {
+// startService starts a service, or restarts it.
+func (h *Host) startService(name string) error {
 	u := h.Units[name]
 	u.Failed = h.Sick[h.Installed]
 	u.Active = !u.Failed
@@ -229,12 +229,12 @@ func (h *Host) begin(name string) error {
 	return fmt.Errorf("Job for %s failed because the control process exited with error code", name) //nolint:staticcheck // as it says it
 }
 
-func stateOf(role string) string { return "/var/lib/hl-" + role + "/" }
+func stateDir(role string) string { return "/var/lib/hl-" + role + "/" }
 
 // enrol is enrol of hl-agent or hl-controller: the key that is there is kept, and the
 // certificate comes last.
 func (h *Host) enrol(role string, args []string, token string) (string, error) {
-	dir := stateOf(role)
+	dir := stateDir(role)
 	wellFormed := len(args) >= 4 && args[0] == "--controller" && args[2] == "--token" && args[3] == "-"
 	tooMany := role == "agent" && len(args) > 4
 	if !wellFormed || tooMany {
@@ -246,7 +246,7 @@ func (h *Host) enrol(role string, args []string, token string) (string, error) {
 		}
 	}
 
-	key, err := h.key(dir + role + ".key")
+	key, err := h.ensureKey(dir + role + ".key")
 	if err != nil {
 		return "", err
 	}
@@ -263,8 +263,8 @@ func (h *Host) enrol(role string, args []string, token string) (string, error) {
 	return "enrolled as " + is.String() + "\n", nil
 }
 
-// key returns the public half of the key in a file, which is made if it is not there.
-func (h *Host) key(file string) (crypto.PublicKey, error) {
+// ensureKey returns the public half of the key in a file, which is made if it is not there.
+func (h *Host) ensureKey(file string) (crypto.PublicKey, error) {
 	if h.Files[file] == "" {
 		key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 		if err != nil {

@@ -75,7 +75,7 @@ func (s *Server) Identity(t testing.TB, passphrase string) (file string) {
 }
 
 func (s *Server) run(c sshtest.Command) int {
-	argv, err := words(c.Line)
+	argv, err := splitShellWords(c.Line)
 	if err != nil {
 		_, _ = io.WriteString(c.Stderr, err.Error()+"\n")
 		return 2
@@ -106,9 +106,9 @@ func (c Command) Put() (path, mode, size string, ok bool) {
 	return c.Argv[4], c.Argv[5], c.Argv[6], true
 }
 
-// words splits a line as a shell does that expands nothing: what would be expanded is
+// splitShellWords splits a line as a shell does that expands nothing: what would be expanded is
 // an error, since nobody who asks a host for something wants that.
-func words(line string) ([]string, error) {
+func splitShellWords(line string) ([]string, error) {
 	var list []string
 	var word strings.Builder
 	inside := false

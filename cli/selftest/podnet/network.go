@@ -16,38 +16,38 @@ const attempts = 3
 
 // probe is a command in a pod, and what its failure means if all probes before it have passed.
 type probe struct {
-	node   string
-	args   []string
-	cause  string
-	wayOut remediation.Way
+	node  string
+	args  []string
+	cause string
+	fix   remediation.Way
 }
 
 // tryNetwork ends at the first probe that fails.
 func (k Kubectl) tryNetwork(ctx context.Context, pods []k3s.PodState, dnsNode string) Result {
-	out, err := k.persist(ctx, k3s.ShowPodNetwork(pods[0].Name))
+	out, err := k.runWithRetries(ctx, k3s.ShowPodNetwork(pods[0].Name))
 	if err != nil {
-		return unreached(pods[0].Node, err)
+		return podUnreachableResult(pods[0].Node, err)
 	}
 	mtu, service, err := k3s.ParsePodNetwork(out)
 	if err != nil {
-		return *unanswered("read the settings of the pod on "+pods[0].Node, err)
+		return *kubectlFailureResult("read the settings of the pod on "+pods[0].Node, err)
 	}
 
 	for _, p := range probes(pods, mtu, service, dnsNode) {
-		switch _, err := k.persist(ctx, p.args); {
+		switch _, err := k.runWithRetries(ctx, p.args); {
 		case k3s.FailedInPod(err):
-			return Result{Failed, p.cause, p.wayOut}
+			return Result{Failed, p.cause, p.fix}
 		case err != nil:
-			return unreached(p.node, err)
+			return podUnreachableResult(p.node, err)
 		}
 	}
 	return Result{Verdict: Passed, Text: fmt.Sprintf("pods on %d nodes exchange packets of %d bytes, and resolve a Service", len(pods), mtu)}
 }
 
-// unreached is the result when a command did not get to its pod. It travels from the server to the kubelet, over the
+// podUnreachableResult is the result when a command did not get to its pod. It travels from the server to the kubelet, over the
 // network of the Nodes.
-func unreached(node string, err error) Result {
-	result := unanswered("run a command in the pod on "+node, err)
+func podUnreachableResult(node string, err error) Result {
+	result := kubectlFailureResult("run a command in the pod on "+node, err)
 	result.WayOut = remediation.Manual("check that the server can reach that node, including with full-size packets (networks.NAME.mtu)")
 	return *result
 }
@@ -86,8 +86,8 @@ func probes(pods []k3s.PodState, mtu int, service, dnsNode string) []probe {
 	return slices.Concat(small, large, dns)
 }
 
-// persist runs a command until it succeeds, or its attempts are used up.
-func (k Kubectl) persist(ctx context.Context, args []string) ([]byte, error) {
+// runWithRetries runs a command until it succeeds, or its attempts are used up.
+func (k Kubectl) runWithRetries(ctx context.Context, args []string) ([]byte, error) {
 	for attempt := 1; ; attempt++ {
 		out, err := k.run(ctx, nil, args)
 		if err == nil || attempt == attempts {

@@ -35,8 +35,8 @@ type Result struct {
 	WayOut remediation.Way
 }
 
-// callLimit bounds one kubectl command.
-const callLimit = 30 * time.Second
+// callTimeout bounds one kubectl command.
+const callTimeout = 30 * time.Second
 
 // Check tries the pod network between nodes. Each pod talks to that of the next Node, and the last to the first. Check
 // deletes its pods, also when ctx has ended.
@@ -51,27 +51,27 @@ func Check(ctx context.Context, kubectl Kubectl, nodes []string) Result {
 
 	helper, err := kubectl.run(ctx, nil, k3s.GetHelperPod())
 	if err != nil {
-		return *unanswered("look for k3s's busybox", err)
+		return *kubectlFailureResult("look for k3s's busybox", err)
 	}
 	image := k3s.ParseBusybox(helper)
 	if image == "" {
 		return Result{Verdict: Skipped, Text: "cannot determine k3s's busybox image, because the cluster has no local-storage"}
 	}
 
-	result := kubectl.withPods(ctx, nodes, image, dns[0].Node)
+	result := kubectl.startPodsAndProbe(ctx, nodes, image, dns[0].Node)
 	if _, err := kubectl.run(context.WithoutCancel(ctx), nil, k3s.DeleteTestPods()); err != nil && result.Verdict == Passed {
-		return *unanswered("delete the test pods", err)
+		return *kubectlFailureResult("delete the test pods", err)
 	}
 	return result
 }
 
-// withPods starts the pods, and tries the network between them.
-func (k Kubectl) withPods(ctx context.Context, nodes []string, image, dnsNode string) Result {
+// startPodsAndProbe starts the pods, and tries the network between them.
+func (k Kubectl) startPodsAndProbe(ctx context.Context, nodes []string, image, dnsNode string) Result {
 	for i, node := range nodes {
 		// The API lists by name, so the pods come back in the order of nodes.
 		manifest, args := k3s.CreateTestPod(fmt.Sprintf("hl-selftest-%03d", i+1), node, image)
 		if _, err := k.run(ctx, manifest, args); err != nil {
-			return *unanswered("create a pod on "+node, err)
+			return *kubectlFailureResult("create a pod on "+node, err)
 		}
 	}
 	pods, stop := k.awaitPods(ctx, "the test pod", k3s.ListTestPods(), len(nodes))
@@ -82,13 +82,13 @@ func (k Kubectl) withPods(ctx context.Context, nodes []string, image, dnsNode st
 }
 
 func (k Kubectl) run(ctx context.Context, stdin []byte, args []string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	return k(ctx, stdin, args...)
 }
 
-// unanswered is the result of a kubectl command that failed. It says nothing about the pod network.
-func unanswered(what string, err error) *Result {
+// kubectlFailureResult is the result of a kubectl command that failed. It says nothing about the pod network.
+func kubectlFailureResult(what string, err error) *Result {
 	return &Result{Failed, "cannot " + what + ": " + oneLine(err.Error()), remediation.Manual("look for that error in the log of k3s, and run the test again")}
 }
 

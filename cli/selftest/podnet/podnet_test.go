@@ -163,7 +163,7 @@ func TestEachOutcomeHasItsCauseAndLeavesNoPod(t *testing.T) {
 				if len(c.cluster.pods) > 0 {
 					t.Errorf("remaining pods = %s, want none", c.cluster.pods)
 				}
-				if took, limit := time.Since(c.cluster.began), startLimit+2*callLimit; took > limit {
+				if took, limit := time.Since(c.cluster.began), startTimeout+2*callTimeout; took > limit {
 					t.Errorf("took %s, want at most %s", took, limit)
 				}
 			})
@@ -194,7 +194,7 @@ func TestOneNodeProvesNothing(t *testing.T) {
 	}
 }
 
-func TestAnInterruptedCheckDeletesItsPods(t *testing.T) {
+func TestInterruptedCheckDeletesItsPods(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()

@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// startLimit is how long pods may take to become ready, with the pull of their image.
-const startLimit = 3 * time.Minute
+// startTimeout is how long pods may take to become ready, with the pull of their image.
+const startTimeout = 3 * time.Minute
 
 // awaitPods waits until the command list prints that many ready pods, and returns those. Otherwise it returns the
 // result of the check. what names the pods for people.
@@ -21,8 +21,8 @@ func (k Kubectl) awaitPods(ctx context.Context, what string, list []string, want
 	var ready, waiting []k3s.PodState
 	var unpulled int
 	var err error
-	wait.Until(ctx, time.Second, startLimit, func() bool {
-		ready, waiting, err = k.pods(ctx, list)
+	wait.Until(ctx, time.Second, startTimeout, func() bool {
+		ready, waiting, err = k.listPods(ctx, list)
 		unpulled = slices.IndexFunc(waiting, func(p k3s.PodState) bool { return p.Reason == "ImagePullBackOff" })
 		return len(ready) >= want || unpulled >= 0
 	})
@@ -31,19 +31,19 @@ func (k Kubectl) awaitPods(ctx context.Context, what string, list []string, want
 	case len(ready) >= want:
 		return ready, nil
 	case unpulled >= 0:
-		return nil, noImage(what, waiting[unpulled].Node, waiting[unpulled].Message)
+		return nil, imagePullResult(what, waiting[unpulled].Node, waiting[unpulled].Message)
 	case ctx.Err() != nil:
-		return nil, unanswered("wait for "+what, ctx.Err())
+		return nil, kubectlFailureResult("wait for "+what, ctx.Err())
 	case err != nil:
-		return nil, unanswered("look for "+what, err)
+		return nil, kubectlFailureResult("look for "+what, err)
 	case len(waiting) == 0:
-		return nil, &Result{Failed, fmt.Sprintf("%s does not exist after %.0f minutes", what, startLimit.Minutes()), remediation.Manual("look for the cause in the log of k3s")}
+		return nil, &Result{Failed, fmt.Sprintf("%s does not exist after %.0f minutes", what, startTimeout.Minutes()), remediation.Manual("look for the cause in the log of k3s")}
 	default:
 		return nil, k.whyNotReady(ctx, what, waiting[0])
 	}
 }
 
-func (k Kubectl) pods(ctx context.Context, list []string) (ready, waiting []k3s.PodState, err error) {
+func (k Kubectl) listPods(ctx context.Context, list []string) (ready, waiting []k3s.PodState, err error) {
 	out, err := k.run(ctx, nil, list)
 	if err != nil {
 		return nil, nil, err
@@ -65,13 +65,13 @@ func (k Kubectl) whyNotReady(ctx context.Context, what string, p k3s.PodState) *
 	detail := p.Message + " " + string(warnings)
 	// The pull of the sandbox's image shows in no state of the pod.
 	if strings.Contains(strings.ToLower(detail), "failed to pull") {
-		return noImage(what, p.Node, detail)
+		return imagePullResult(what, p.Node, detail)
 	}
-	text := fmt.Sprintf("%s is not ready after %.0f minutes: %s\n%s", onNode(what, p.Node), startLimit.Minutes(), p.Reason, oneLine(detail))
+	text := fmt.Sprintf("%s is not ready after %.0f minutes: %s\n%s", onNode(what, p.Node), startTimeout.Minutes(), p.Reason, oneLine(detail))
 	return &Result{Failed, strings.TrimSpace(text), remediation.Manual("check that the nodes have free memory and disk space, and that no firewall blocks the pod network")}
 }
 
-func noImage(what, node, message string) *Result {
+func imagePullResult(what, node, message string) *Result {
 	text := fmt.Sprintf("an image for %s cannot be pulled\n%s", onNode(what, node), oneLine(message))
 	return &Result{Skipped, strings.TrimSpace(text), remediation.Manual("let the guests reach the registry of that image")}
 }
