@@ -13,10 +13,10 @@ import (
 // Adviser finds fixes that the planner accepts. It plans each command before it advises it. In place of a command that is refused, it tries
 // the fixes for that refusal.
 type Adviser struct {
-	st     *assess.State
-	seen   assess.Observed
-	trials map[string]*homelabv1.Plan // by the line to type
-	limit  int                        // see trialGuests
+	st         *assess.State
+	seen       assess.Observed
+	trials     map[string]*homelabv1.Plan // by the line to type
+	trialLimit int                        // see trialGuests
 }
 
 // trialGuests limits the work for one status: the number of plans times the guests of each. Further commands are not advised.
@@ -24,34 +24,34 @@ const trialGuests = 20_000
 
 // NewAdviser returns the Adviser for an assessment, and the observations that it was made from.
 func NewAdviser(st *assess.State, seen assess.Observed) *Adviser {
-	return &Adviser{st: st, seen: seen, trials: map[string]*homelabv1.Plan{}, limit: trialGuests}
+	return &Adviser{st: st, seen: seen, trials: map[string]*homelabv1.Plan{}, trialLimit: trialGuests}
 }
 
-// search returns the two best fixes that the candidates lead to. g is the guest that the fixes should help, or nil.
-func (a *Adviser) search(g *assess.Guest, candidates ...remediation.Way) []remediation.Way {
+// bestFixes returns the two best fixes that the candidates lead to. g is the guest that the fixes should help, or nil.
+func (a *Adviser) bestFixes(g *assess.Guest, candidates ...remediation.Way) []remediation.Way {
 	var found []remediation.Way
 	var lastObstacle, beforeApply string // the latter is one that an apply removes, although that is refused for g
 	met := map[string]bool{}
 	for _, w := range candidates {
-		met[key(w)] = true
+		met[firstStepKey(w)] = true
 	}
 
 	var visit func(remediation.Way)
 	visit = func(w remediation.Way) {
-		obstacles, accepted := a.try(w, g)
+		obstacles, accepted := a.tryFix(w, g)
 		if accepted {
 			found = append(found, w)
 		}
 
 		for _, n := range obstacles {
-			lastObstacle = cmp.Or(a.unsaid(n, obstacleOf(n)), lastObstacle)
-			for _, next := range a.waysPast(n, w) {
+			lastObstacle = cmp.Or(a.unlessRedundant(n, obstacleOf(n)), lastObstacle)
+			for _, next := range a.fixesForNote(n, w) {
 				if next.Command == remediation.Apply && w.Command == remediation.Recreate {
 					beforeApply = obstacleOf(n)
 				}
 				overrides := len(next.Flag("--despite")) > 0
-				if !met[key(next)] && next.Command != remediation.Destroy && !overrides {
-					met[key(next)] = true
+				if !met[firstStepKey(next)] && next.Command != remediation.Destroy && !overrides {
+					met[firstStepKey(next)] = true
 					visit(next)
 				}
 			}
@@ -79,19 +79,19 @@ func (a *Adviser) search(g *assess.Guest, candidates ...remediation.Way) []remed
 	return found[:min(len(found), 2)]
 }
 
-// key is the same for fixes whose first steps do the same.
-func key(w remediation.Way) string { return cmp.Or(w.Line(), w.Purpose) }
+// firstStepKey is the same for fixes whose first steps do the same.
+func firstStepKey(w remediation.Way) string { return cmp.Or(w.Line(), w.Purpose) }
 
-// try plans the first step of a fix, and reports whether that helps. If not, it returns the notes that say why.
-func (a *Adviser) try(w remediation.Way, g *assess.Guest) (obstacles []*homelabv1.Note, accepted bool) {
-	p, planned := a.plan(w)
+// tryFix plans the first step of a fix, and reports whether that helps. If not, it returns the notes that say why.
+func (a *Adviser) tryFix(w remediation.Way, g *assess.Guest) (obstacles []*homelabv1.Note, accepted bool) {
+	p, planned := a.planFirstStep(w)
 	if !planned || p == nil {
 		return nil, !planned
 	}
 
-	about := subjects(w, g)
+	about := affectedGuests(w, g)
 	concerns := func(guest string) bool { return len(about) == 0 || slices.Contains(about, guest) }
-	steps := a.withoutVainBoots(p)
+	steps := a.withoutHungBoots(p)
 	acts := slices.ContainsFunc(steps, func(s *homelabv1.Step) bool { return concerns(s.GetGuest()) })
 
 	refused := false
@@ -122,8 +122,8 @@ func (a *Adviser) try(w remediation.Way, g *assess.Guest) (obstacles []*homelabv
 	return obstacles, false
 }
 
-// withoutVainBoots returns the steps of a plan, except those of guests that hang and whose boot it only awaits.
-func (a *Adviser) withoutVainBoots(p *homelabv1.Plan) []*homelabv1.Step {
+// withoutHungBoots returns the steps of a plan, except those of guests that hang and whose boot it only awaits.
+func (a *Adviser) withoutHungBoots(p *homelabv1.Plan) []*homelabv1.Step {
 	vain := map[string]bool{}
 	for _, d := range p.GetDecisions() {
 		if d.GetAction() == homelabv1.Action_ACTION_BOOT || d.GetAction() == homelabv1.Action_ACTION_JOIN {
@@ -145,8 +145,8 @@ func isObstacle(kind homelabv1.NoteKind) bool {
 	}, kind)
 }
 
-// subjects returns the guests whose steps and notes say whether a command helps. None stands for the whole plan.
-func subjects(w remediation.Way, g *assess.Guest) []string {
+// affectedGuests returns the guests whose steps and notes say whether a command helps. None stands for the whole plan.
+func affectedGuests(w remediation.Way, g *assess.Guest) []string {
 	switch {
 	case guestOperations[w.Command] != "", w.Command == remediation.Update:
 		return w.Names()
@@ -156,24 +156,24 @@ func subjects(w remediation.Way, g *assess.Guest) []string {
 	return nil
 }
 
-// plan returns the plan of a fix's first step. planned is false if that step runs none. The plan is nil if too many were made.
-func (a *Adviser) plan(w remediation.Way) (p *homelabv1.Plan, planned bool) {
+// planFirstStep returns the plan of a fix's first step. planned is false if that step runs none. The plan is nil if too many were made.
+func (a *Adviser) planFirstStep(w remediation.Way) (p *homelabv1.Plan, planned bool) {
 	want, planned := DesiredFor(a.st.Desired, w)
 	p = a.trials[w.Line()]
 	if !planned || p != nil {
 		return p, planned
 	}
-	if a.exhausted() {
+	if a.isOverTrialLimit() {
 		return nil, true
 	}
-	a.trials[w.Line()] = unsigned(want, a.seen, a.st.Now)
+	a.trials[w.Line()] = planWithoutDigest(want, a.seen, a.st.Now)
 	return a.trials[w.Line()], true
 }
 
-func (a *Adviser) exhausted() bool { return len(a.trials)*len(a.st.Guests) > a.limit }
+func (a *Adviser) isOverTrialLimit() bool { return len(a.trials)*len(a.st.Guests) > a.trialLimit }
 
-// waysPast returns the fixes for a note in the plan of w, worded for somebody who has not seen that plan.
-func (a *Adviser) waysPast(n *homelabv1.Note, w remediation.Way) []remediation.Way {
+// fixesForNote returns the fixes for a note in the plan of w, worded for somebody who has not seen that plan.
+func (a *Adviser) fixesForNote(n *homelabv1.Note, w remediation.Way) []remediation.Way {
 	ways := remediation.Of(n.GetWaysOut())
 	if passes := n.GetKind() == homelabv1.NoteKind_NOTE_KIND_BUSY || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING; passes && len(ways) == 0 {
 		ways = []remediation.Way{{Kind: remediation.KindWait, Because: obstacleOf(n)}}
@@ -187,7 +187,7 @@ func (a *Adviser) waysPast(n *homelabv1.Note, w remediation.Way) []remediation.W
 		if !next.FirstCommand().Exists() {
 			*next = next.Then(w.Command, w.Args...)
 		}
-		next.Because = a.unsaid(n, next.Because)
+		next.Because = a.unlessRedundant(n, next.Because)
 	}
 	return ways
 }
@@ -200,8 +200,8 @@ func obstacleOf(n *homelabv1.Note) string {
 	return lastLine(n.GetText())
 }
 
-// unsaid returns a line of a note, or "" if it begins with the condition of its guest. The problem says that already.
-func (a *Adviser) unsaid(n *homelabv1.Note, line string) string {
+// unlessRedundant returns a line of a note, or "" if it begins with the condition of its guest. The problem says that already.
+func (a *Adviser) unlessRedundant(n *homelabv1.Note, line string) string {
 	g := a.st.Guest(n.GetGuest())
 	if g != nil && g.Condition.Reason != "" && strings.HasPrefix(line, lastLine(g.Condition.Text(a.st.Now))) {
 		return ""
@@ -224,9 +224,9 @@ const (
 
 func rankOf(w remediation.Way, g *assess.Guest) rank {
 	switch {
-	case g != nil && tried(w, g):
+	case g != nil && repeatsFailedStart(w, g):
 		return triedBefore
-	case destroys(w):
+	case isDestructive(w):
 		return losesData
 	case w.Command == remediation.Orphans: // it finds a disk that the other fixes would go on without
 		return byHand
@@ -238,18 +238,18 @@ func rankOf(w remediation.Way, g *assess.Guest) rank {
 	return byHand
 }
 
-// destroys reports whether the commands with which a fix begins give up a disk, a node's data or a cluster.
-func destroys(w remediation.Way) bool {
+// isDestructive reports whether the commands with which a fix begins give up a disk, a node's data or a cluster.
+func isDestructive(w remediation.Way) bool {
 	destructive := []remediation.Command{remediation.Recreate, remediation.Renew, remediation.Delete, remediation.Remove, remediation.Rejoin, remediation.Restore, remediation.NewCluster}
 	if slices.Contains(destructive, w.Command) || len(w.Flag("--destroy")) > 0 {
 		return true
 	}
-	return w.Kind == remediation.KindCommand && w.Next != nil && destroys(*w.Next)
+	return w.Kind == remediation.KindCommand && w.Next != nil && isDestructive(*w.Next)
 }
 
-// tried reports whether a fix starts a guest that was started in vain since it was last healthy. One start proves nothing:
+// repeatsFailedStart reports whether a fix starts a guest that was started in vain since it was last healthy. One start proves nothing:
 // the fault may have come after it.
-func tried(w remediation.Way, g *assess.Guest) bool {
+func repeatsFailedStart(w remediation.Way, g *assess.Guest) bool {
 	starts := g.Attempts(homelabv1.Action_ACTION_START)
 	switch {
 	case !slices.Contains(w.Names(), g.Name):

@@ -25,7 +25,7 @@ func TestGoldenAdvice(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		if s := tell(t, archive); isPlainApply(s.want) {
+		if s := parseStory(t, archive); isPlainApply(s.want) {
 			heading := "# " + strings.TrimSuffix(filepath.Base(file), ".txtar") + "\n"
 			for _, p := range problemsOf(s.want, s.seen, s.now) {
 				if why, _ := refusedAdvice(p, s.want, s.seen, s.now); why != "" {
@@ -51,8 +51,8 @@ func TestGoldenCommands(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, p := range tell(t, archive).plans() {
-			for _, way := range waysOf(p) {
+		for _, p := range parseStory(t, archive).plans() {
+			for _, way := range fixesOf(p) {
 				for w := &way; w != nil; w = w.Next {
 					lines[strings.Join(w.Argv(), " ")] = true
 				}

@@ -44,7 +44,7 @@ func mustApply(t *testing.T, w *plantest.World, p *homelabv1.Plan) {
 	}
 }
 
-func stop(w *plantest.World, host string, vmid int32) *plantest.VM {
+func stopVM(w *plantest.World, host string, vmid int32) *plantest.VM {
 	vm := w.Hosts[host].VMs[vmid]
 	vm.Power = homelabv1.Power_POWER_STOPPED
 	vm.Active = false
@@ -89,10 +89,10 @@ func TestDestructiveStepsAreRecheckedBeforeTheyRun(t *testing.T) {
 			name: "nobody knows since when its host is up", before: "destroy",
 			happen: func(w *plantest.World) { w.Hosts["pve2"].Uptime = 0 }, why: "the uptime of pve2 is unknown",
 		},
-		{name: "another server died", before: "leave", happen: func(w *plantest.World) { stop(w, "pve3", 203) }, why: "safety limit"},
+		{name: "another server died", before: "leave", happen: func(w *plantest.World) { stopVM(w, "pve3", 203) }, why: "safety limit"},
 		{
 			name: "another guest died", before: "destroy",
-			happen: func(w *plantest.World) { stop(w, "pve3", 203) }, why: "safety limit",
+			happen: func(w *plantest.World) { stopVM(w, "pve3", 203) }, why: "safety limit",
 		},
 		{
 			name: "somebody protects it", before: "destroy",
@@ -151,7 +151,7 @@ func TestDestructiveStepsAreRecheckedBeforeTheyRun(t *testing.T) {
 	} {
 		t.Run(c.name+" before "+c.before, func(t *testing.T) {
 			w := threeServers(t)
-			stop(w, "pve2", 202)
+			stopVM(w, "pve2", 202)
 			p := w.Plan()
 
 			var asked *homelabv1.Step
@@ -180,7 +180,7 @@ func TestDestructiveStepsAreRecheckedBeforeTheyRun(t *testing.T) {
 }
 
 // A migration destroys nothing, so what speaks against a destruction does not speak against it.
-func TestAVMWithSnapshotsMigrates(t *testing.T) {
+func TestVMWithSnapshotsMigrates(t *testing.T) {
 	w := threeServers(t)
 	w.Spec.Guests["k3s-2"].Host = "pve1"
 	w.Hosts["pve2"].VMs[202].Snapshots = []string{"mine"}
@@ -194,13 +194,13 @@ func TestAVMWithSnapshotsMigrates(t *testing.T) {
 		t.Errorf("while it runs: %q", why)
 	}
 
-	stop(w, "pve2", 202)
+	stopVM(w, "pve2", 202)
 	if why := plan.Allowed(w.Desired(), w.Observed(), p.GetSteps()[i], w.Now).GetReason(); why != "" {
 		t.Errorf("the stopped VM is refused with %q, want it to migrate", why)
 	}
 }
 
-func TestAServerMigratesOnlyWhileTheOthersHaveAQuorum(t *testing.T) {
+func TestServerMigratesOnlyIfOthersHaveQuorum(t *testing.T) {
 	w := threeServers(t)
 	w.Spec.Guests["k3s-2"].Host = "pve1"
 	migration := w.Plan().GetSteps()[0]
@@ -208,7 +208,7 @@ func TestAServerMigratesOnlyWhileTheOthersHaveAQuorum(t *testing.T) {
 		t.Fatalf("first step = %s, want a migration", migration.GetId())
 	}
 
-	stop(w, "pve3", 203)
+	stopVM(w, "pve3", 203)
 	wantReason(t, plan.Allowed(w.Desired(), w.Observed(), migration, w.Now).GetReason(), "servers would be healthy")
 }
 
@@ -224,7 +224,7 @@ func TestOneOfTwoServersRestartsOnlyWhileTheOtherRuns(t *testing.T) {
 	}
 	wantReason(t, plan.Allowed(want, w.Observed(), steps[i], w.Now).GetReason(), "")
 
-	stop(w, "pve2", 202)
+	stopVM(w, "pve2", 202)
 	wantReason(t, plan.Allowed(want, w.Observed(), steps[i], w.Now).GetReason(), "the other server is down")
 }
 
@@ -257,9 +257,9 @@ func TestApplyRevertsAnAddressThatBlocksADrain(t *testing.T) {
 	}
 }
 
-func TestMemberRefNamesTheNodeAndEtcdMember(t *testing.T) {
+func TestMemberRefNamesNodeAndEtcdMember(t *testing.T) {
 	w := threeServers(t)
-	stop(w, "pve2", 202)
+	stopVM(w, "pve2", 202)
 	ref := assess.Of(w.Desired(), w.Observed(), w.Now).MemberRef("k3s-2")
 	expect.Equal(t, "Node", ref.GetNode(), "k3s-2")
 	expect.Equal(t, "etcd id", ref.GetEtcdId(), w.Members["k3s-2"].ID)
@@ -371,7 +371,7 @@ func TestFindingsReportDifferencesFromTheSpec(t *testing.T) {
 			kind: "two-servers", text: "add a third",
 		},
 		{
-			name: "a stopped voter", happen: func(w *plantest.World) { stop(w, "pve3", 203) },
+			name: "a stopped voter", happen: func(w *plantest.World) { stopVM(w, "pve3", 203) },
 			kind: "stopped-voter", text: "hlctl k3s remove k3s-3",
 		},
 		{
@@ -404,7 +404,7 @@ func TestFindingsReportDifferencesFromTheSpec(t *testing.T) {
 	}
 }
 
-func TestALeaseOfTheVIPAndAnUnfinishedRestoreAreFound(t *testing.T) {
+func TestFindingsReportVIPLeaseAndUnfinishedRestore(t *testing.T) {
 	w := threeServers(t)
 	want := w.Desired()
 	seen := w.Observed()
@@ -496,7 +496,7 @@ func TestServerRecreationWaitsForALearner(t *testing.T) {
 // A restart that is cut off after the drain is finished by one apply.
 func TestApplyUncordonsAfterAnInterruptedRestart(t *testing.T) {
 	w := threeServers(t)
-	stop(w, "pve3", 203)
+	stopVM(w, "pve3", 203)
 	w.Members["k3s-3"].Cordoned = true
 	r := w.Memory["k3s-3"]
 	r.Cordoned = true
@@ -511,7 +511,7 @@ func TestApplyUncordonsAfterAnInterruptedRestart(t *testing.T) {
 }
 
 // A data disk leaves the Spec and comes back: what was on it is what people want.
-func TestADetachedDataDiskIsNotReplacedByAnEmptyOne(t *testing.T) {
+func TestDetachedDataDiskIsNotReplacedByEmptyDisk(t *testing.T) {
 	w := threeServers(t)
 	disks := w.Spec.Guests["k3s-2"].DataDisks
 	w.Spec.Guests["k3s-2"].DataDisks = nil
@@ -532,7 +532,7 @@ func TestADetachedDataDiskIsNotReplacedByAnEmptyOne(t *testing.T) {
 }
 
 // A node without corosync names no cluster, and still lists the VMs of all nodes.
-func TestANodeWithoutCorosyncIsTheOnlyOneAffected(t *testing.T) {
+func TestMissingCorosyncAffectsOnlyItsHost(t *testing.T) {
 	w := threeServers(t)
 	for _, h := range w.Hosts {
 		h.PVE = "home"

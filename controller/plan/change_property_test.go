@@ -114,9 +114,9 @@ func (w *written) edit() {
 	maps.Copy(where, before)
 }
 
-// unlike are the settings in which a guest is not as the Spec says, in the words of the plan's
+// differingSettings are the settings in which a guest is not as the Spec says, in the words of the plan's
 // notes. It shares no rule with the planner.
-func (w *written) unlike(g *spec.Guest, vm *plantest.VM) []string {
+func (w *written) differingSettings(g *spec.Guest, vm *plantest.VM) []string {
 	var all []string
 	differs := func(word string, has, wanted any) {
 		if fmt.Sprint(has) != fmt.Sprint(wanted) {
@@ -196,7 +196,7 @@ func (w *written) unlike(g *spec.Guest, vm *plantest.VM) []string {
 // product never costs the cluster its quorum (Violations of the model), and then it does nothing.
 func TestEveryChangeOfTheSpecIsDoneOrExplained(t *testing.T) {
 	t.Parallel()
-	check(t, worlds/5, func(t *rapid.T) {
+	checkProperty(t, worlds/5, func(t *rapid.T) {
 		w := drawWritten(t)
 		for range rapid.IntRange(1, 3).Draw(t, "runs") {
 			for range rapid.IntRange(1, 3).Draw(t, "changes") {
@@ -230,7 +230,7 @@ func TestEveryChangeOfTheSpecIsDoneOrExplained(t *testing.T) {
 					notes.WriteString(n.GetText() + "\n")
 				}
 			}
-			for _, word := range w.unlike(w.Spec.Guests[name], vm) {
+			for _, word := range w.differingSettings(w.Spec.Guests[name], vm) {
 				if !strings.Contains(notes.String(), word) {
 					t.Fatalf("%s\n%s: %s is not as the Spec says, and the plan does not say why:\n%s\n%v", strings.Join(w.story, "\n"), name, word, render(p), vm.Hardware)
 				}
@@ -239,8 +239,8 @@ func TestEveryChangeOfTheSpecIsDoneOrExplained(t *testing.T) {
 	})
 }
 
-// recreated tells whether a guest is to move between hosts that are in no PVE cluster, or with a device of its host.
-func (w *written) recreated(name string) bool {
+// movesByRecreation tells whether a guest is to move between hosts that are in no PVE cluster, or with a device of its host.
+func (w *written) movesByRecreation(name string) bool {
 	vm := w.vm(name)
 	if vm == nil {
 		return true
@@ -253,7 +253,7 @@ func (w *written) recreated(name string) bool {
 func (w *written) apply(luck int) {
 	p := w.Plan()
 	for _, s := range p.GetSteps() {
-		if s.GetDestroys() && !w.recreated(s.GetGuest()) {
+		if s.GetDestroys() && !w.movesByRecreation(s.GetGuest()) {
 			w.t.Fatalf("%s\nstep %s destroys something for a change:\n%s", strings.Join(w.story, "\n"), s.GetId(), render(p))
 		}
 	}

@@ -15,7 +15,7 @@ func stepsOfAction(p *homelabv1.Plan, a homelabv1.Action) []*homelabv1.Step {
 	return slices.DeleteFunc(slices.Clone(p.GetSteps()), func(s *homelabv1.Step) bool { return s.GetAction() != a })
 }
 
-func TestOnlyApplyInstallsAnAddedPackageAndOnlyInItsOwnGuests(t *testing.T) {
+func TestAddedPackageIsInstalledOnlyByApplyInOwnGuests(t *testing.T) {
 	const name = "guest-00003"
 	for _, c := range []struct {
 		name                    string

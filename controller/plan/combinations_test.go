@@ -19,14 +19,14 @@ import (
 
 // Each test here combines two features that are simple by themselves.
 
-// golden returns the input of a golden plan.
-func golden(t *testing.T, name string) *story {
+// loadGoldenStory returns the input of a golden plan.
+func loadGoldenStory(t *testing.T, name string) *story {
 	t.Helper()
 	archive, err := txtar.ParseFile("testdata/" + name + ".txtar")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return tell(t, archive)
+	return parseStory(t, archive)
 }
 
 func (s *story) plan() *homelabv1.Plan { return plan.Make(s.want, s.seen, s.now) }
@@ -46,10 +46,10 @@ func wantStepsAndText(t *testing.T, p *homelabv1.Plan, prefix string, ids []stri
 	if !slices.Equal(got, ids) {
 		t.Errorf("steps = %q, want %q:\n%s", got, ids, render(p))
 	}
-	expect.Contains(t, prose(p), text)
+	expect.Contains(t, renderProse(p), text)
 }
 
-func TestAGuestThatSoaksBeforeAndAfterItsRecreationGetsTwoSteps(t *testing.T) {
+func TestSoakBeforeAndAfterRecreationGetsTwoSteps(t *testing.T) {
 	w := twoServers()
 	for _, name := range []string{"k3s-2", "k3s-3"} {
 		g := w.Spec.Guests[name]
@@ -76,10 +76,10 @@ func TestHealDoesNotFinishAFirstApply(t *testing.T) {
 	})
 	w.Run(w.Hosts["pve3"].VMs[203])
 	w.Watch(time.Hour)
-	wantStepsAndText(t, w.PlanWith(healing), "", nil, "to create it: hlctl apply")
+	wantStepsAndText(t, w.PlanWith(setHealOnly), "", nil, "to create it: hlctl apply")
 }
 
-func TestNoRestartPostponesAMoveByRecreation(t *testing.T) {
+func TestFlagNoRestartPostponesMoveByRecreation(t *testing.T) {
 	w := healthyFleet()
 	for _, h := range w.Hosts {
 		h.PVE = ""
@@ -89,8 +89,8 @@ func TestNoRestartPostponesAMoveByRecreation(t *testing.T) {
 	wantStepsAndText(t, w.PlanWith(func(want *assess.Desired) { want.NoRestart = true }), "", nil, "the move requires recreating the VM (postponed by --no-restart)")
 }
 
-func TestNoRestartPostponesANewAddressForAReadyNode(t *testing.T) {
-	s := golden(t, "lease")
+func TestFlagNoRestartPostponesNewAddressOfReadyNode(t *testing.T) {
+	s := loadGoldenStory(t, "lease")
 	s.want.NoRestart = true
 	s.seen.Hosts["pve2"].Looked["k3s-6"].Addresses = []string{"192.0.2.56"}
 	for _, h := range s.seen.Hosts { // with all voters healthy, nothing else holds k3s-6 back
@@ -103,15 +103,15 @@ func TestNoRestartPostponesANewAddressForAReadyNode(t *testing.T) {
 	wantStepsAndText(t, s.plan(), "join/pve2", []string{"join/pve2/k3s-2", "join/pve2/k3s-5"}, "k3s needs a restart (postponed by --no-restart)")
 }
 
-func TestAnUpgradeIsCheckedAlsoAfterAnotherUpdate(t *testing.T) {
-	s := golden(t, "k3s-upgrade-cut-off-in-a-soak")
+func TestUpgradeIsCheckedAfterAnotherUpdate(t *testing.T) {
+	s := loadGoldenStory(t, "k3s-upgrade-cut-off-in-a-soak")
 	r := s.want.Guests["k3s-1"] // it has the new version already
 	r.Updating = true
 	s.want.Guests["k3s-1"] = r
 	wantStepsAndText(t, s.plan(), "check", []string{"check/pve1/agent"}, "the interrupted update of k3s")
 }
 
-func TestNoClusterIsCreatedOnADrainedHost(t *testing.T) {
+func TestClusterIsNotCreatedOnDrainedHost(t *testing.T) {
 	w := twoServers()
 	p := w.PlanWith(func(want *assess.Desired) { want.Drained = map[string]records.Drain{"pve1": {At: w.Now}} })
 	wantStepsAndText(t, p, "init", []string{"init/pve2/k3s-2"}, "")
@@ -127,8 +127,8 @@ func TestOneNewServerGivesEveryNodeItsRole(t *testing.T) {
 	wantStepsAndText(t, w.Plan(), "label", []string{"label/pve1/k3s-1", "label/pve1/k3s-2", "label/pve1/k3s-3"}, "")
 }
 
-func TestARestartDoesNotStopAGuestThatItCannotStart(t *testing.T) {
-	s := golden(t, "op-undo-cut-off-and-apply")
+func TestRestartDoesNotStopGuestThatCannotStart(t *testing.T) {
+	s := loadGoldenStory(t, "op-undo-cut-off-and-apply")
 	guest := s.want.Spec.GuestNames()[0]
 	for _, vm := range s.seen.Hosts[s.want.Spec.Guests[guest].Host].Observation.GetVms() {
 		if vm.GetName() == guest {
@@ -139,7 +139,7 @@ func TestARestartDoesNotStopAGuestThatItCannotStart(t *testing.T) {
 	wantStepsAndText(t, s.plan(), "", nil, "to restore the disk: hlctl guests undo "+guest)
 }
 
-func TestAServerThatLeftTheSpecCountsForTheQuorumWhenItIsStarted(t *testing.T) {
+func TestDroppedServerCountsForQuorumWhenStarted(t *testing.T) {
 	w := healthyFleet()
 	w.Hosts["pve2"].VMs[202].ShutDown()
 	w.Dropped["k3s-2"] = w.Spec.Guests["k3s-2"]
@@ -148,7 +148,7 @@ func TestAServerThatLeftTheSpecCountsForTheQuorumWhenItIsStarted(t *testing.T) {
 	wantStepsAndText(t, p, "", []string{"start/pve2/k3s-2", "boot/pve2/k3s-2", "join/pve2/k3s-2"}, "")
 }
 
-func TestNothingGoesThroughAServerThatHasBecomeAnAgent(t *testing.T) {
+func TestStepsAvoidServerThatBecameWorker(t *testing.T) {
 	w := twoServers()
 	w.Spec.Guests["k3s-3"].K3s.Role = spec.RoleServer
 	agent := *w.Spec.Guests["k3s-3"]
@@ -180,12 +180,12 @@ func TestTwoMovesByRecreationDoNotTakeTheSameMemory(t *testing.T) {
 	wantStepsAndText(t, w.Plan(), "destroy", []string{"destroy/pve0001/guest-00004"}, "2 GiB for guests of this plan")
 }
 
-func TestNoAgentIsUpgradedWhileItsServersCannotBe(t *testing.T) {
+func TestWorkerUpgradeWaitsForBlockedServers(t *testing.T) {
 	w := plantest.NewFleet(3, 4, 4)
 	w.Watch(time.Hour)
 	w.Spec.K3s.Version = "v1.36.0+k3s1"
 	w.Hosts["pve0001"].Paused = true
 	p := w.Plan()
-	expect.Absent(t, prose(p), "update/pve0000/guest-00003")
-	expect.Contains(t, prose(p), "servers are upgraded first, and guest-00001 is not upgraded in this plan")
+	expect.Absent(t, renderProse(p), "update/pve0000/guest-00003")
+	expect.Contains(t, renderProse(p), "servers are upgraded first, and guest-00001 is not upgraded in this plan")
 }

@@ -76,6 +76,6 @@ func summarise(p *homelabv1.Plan) count {
 	return c
 }
 
-// partial says whether something was skipped that should be done: a reason
+// isPartial says whether something was skipped that should be done: a reason
 // for exit code 3.
-func (c count) partial() bool { return c.Skipped+c.Refused > 0 }
+func (c count) isPartial() bool { return c.Skipped+c.Refused > 0 }

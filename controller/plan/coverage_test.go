@@ -153,7 +153,7 @@ func TestRestoreAdviceKeepsOtherData(t *testing.T) {
 		for _, p := range problemsOf(s.want, s.seen, s.now) {
 			advice += p.Fix.String()
 		}
-		for _, text := range []string{advice, prose(s.plan())} {
+		for _, text := range []string{advice, renderProse(s.plan())} {
 			expect.Contains(t, text, "--protected 1", "qmrestore nas:backup/a.vma "+want+"\n")
 		}
 	}
@@ -163,7 +163,7 @@ func TestDestructionGivesTheAgeOfTheBackup(t *testing.T) {
 	s := tellBackup(t)
 	s.observe()
 	s.want.Operation = &assess.Operation{Kind: assess.OpDelete, Guest: "worker"}
-	expect.Contains(t, prose(s.plan()), "backup of apps/photos: 25 h ago on nas")
+	expect.Contains(t, renderProse(s.plan()), "backup of apps/photos: 25 h ago on nas")
 }
 
 func TestRetainedDiskOutlivesItsVolumes(t *testing.T) {
@@ -195,6 +195,6 @@ func TestRetainedDiskOutlivesItsVolumes(t *testing.T) {
 		kept := mark.Kept{Guest: "worker", Until: s.now.Add(-day), UUID: uuidOf(202), Member: true}
 		s.host.Vms = append(s.host.Vms, s.vm(t, "pve1", map[string]any{"vmid": 200, "guest": kept.Name(), "power": "stopped"}))
 		c.change(s)
-		expect.Equal(t, name, strings.Contains(graph(s.plan()), "free/"), c.deleted)
+		expect.Equal(t, name, strings.Contains(renderGraph(s.plan()), "free/"), c.deleted)
 	}
 }

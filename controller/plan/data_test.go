@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// checkWaysOut wants each note to name exactly the fixes that it carries, each on lines of its own.
-func checkWaysOut(t *testing.T, p *homelabv1.Plan) {
+// checkFixes wants each note to name exactly the fixes that it carries, each on lines of its own.
+func checkFixes(t *testing.T, p *homelabv1.Plan) {
 	t.Helper()
 	for _, n := range p.GetNotes() {
 		rest := n.GetText() + "\n"

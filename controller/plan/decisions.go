@@ -17,8 +17,8 @@ var wholeKinds = map[decide.Kind]homelabv1.DecisionKind{
 	decide.TakeBack: homelabv1.DecisionKind_DECISION_KIND_TAKE_BACK,
 }
 
-// sumUp returns one decision for each guest that has steps.
-func sumUp(decided []*decide.Decision, steps []*homelabv1.Step) []*homelabv1.Decision {
+// summarizeDecisions returns one decision for each guest that has steps.
+func summarizeDecisions(decided []*decide.Decision, steps []*homelabv1.Step) []*homelabv1.Decision {
 	var all []*homelabv1.Decision
 	byGuest := map[string]*homelabv1.Decision{}
 	for _, s := range steps {

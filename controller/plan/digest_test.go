@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestTheDigestOfASpecCoversEachOfItsEqualGuests(t *testing.T) {
+func TestSpecDigestCoversEachEqualGuest(t *testing.T) {
 	seen := map[string]string{}
 	for what, change := range map[string]func(*spec.Guest){
 		"name":    func(g *spec.Guest) { g.Name += "x" },

@@ -9,9 +9,9 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-func TestNothingGoesDownForARebootWhileDpkgIsLocked(t *testing.T) {
+func TestRebootStopsNothingWhileDpkgIsLocked(t *testing.T) {
 	states := twoSpecs(t, nil, nil)
-	s := golden(t, "upkeep-fleet")
+	s := loadGoldenStory(t, "upkeep-fleet")
 	want := states[1].Desired
 	want.Operation = plan.Stages(plan.MaintenanceRequest{Hosts: []string{"pve1"}, Reboots: true}, states)[1].Op
 	host := want.Inspection.Hosts["pve1"]
@@ -38,9 +38,9 @@ func TestNothingGoesDownForARebootWhileDpkgIsLocked(t *testing.T) {
 	check("apt has finished", homelabv1.Truth_TRUTH_YES)
 }
 
-func TestAMachineWhoseDpkgIsLockedIsNotUpToDate(t *testing.T) {
+func TestMachineWithLockedDpkgIsNotUpToDate(t *testing.T) {
 	states := twoSpecs(t, nil, map[string]*homelabv1.Packages{"pve1": {Known: fact.Yes(""), LockedBy: "apt (process 812)"}})
-	s := golden(t, "upkeep-fleet")
+	s := loadGoldenStory(t, "upkeep-fleet")
 	want := states[0].Desired
 	want.Operation = plan.Stages(plan.MaintenanceRequest{Hosts: []string{"pve1"}}, states)[0].Op
 	steps := plan.Make(want, s.seen, s.now).GetSteps()

@@ -25,10 +25,10 @@ func read(t rapid.TB, text []byte, into any) {
 	}
 }
 
-// fill lays YAML over a message, in words that are short to write: a Fact is
+// fillMessage lays YAML over a message, in words that are short to write: a Fact is
 // "yes", "no: why" or "unknown: why", an enum value its last word, and sizes
 // have units. Lists replace what is there.
-func fill(t *testing.T, m protoreflect.Message, from any) {
+func fillMessage(t *testing.T, m protoreflect.Message, from any) {
 	t.Helper()
 	values, ok := from.(map[string]any)
 	if !ok {
@@ -57,7 +57,7 @@ func fill(t *testing.T, m protoreflect.Message, from any) {
 				at := timestamppb.New(time.Date(2026, 11, 22, clock.Hour(), clock.Minute(), clock.Second(), 0, time.UTC))
 				m.Set(fd, protoreflect.ValueOfMessage(at.ProtoReflect()))
 			} else if fd.Kind() == protoreflect.MessageKind && fd.Message().Name() != "Fact" {
-				fill(t, m.Mutable(fd).Message(), value)
+				fillMessage(t, m.Mutable(fd).Message(), value)
 			} else {
 				m.Set(fd, scalar(t, m.NewField(fd), fd, value))
 			}
@@ -69,7 +69,7 @@ func fill(t *testing.T, m protoreflect.Message, from any) {
 		for _, item := range value.([]any) {
 			if fd.Kind() == protoreflect.MessageKind {
 				element := list.NewElement()
-				fill(t, element.Message(), item)
+				fillMessage(t, element.Message(), item)
 				list.Append(element)
 			} else {
 				list.Append(scalar(t, protoreflect.Value{}, fd, item))

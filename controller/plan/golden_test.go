@@ -45,7 +45,7 @@ func TestGoldenPlans(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			story := tell(t, archive)
+			story := parseStory(t, archive)
 			var graphs, texts string
 			for _, p := range story.plans() {
 				for _, secret := range story.addresses() {
@@ -56,11 +56,11 @@ func TestGoldenPlans(t *testing.T) {
 					}
 				}
 
-				checkWaysOut(t, p)
+				checkFixes(t, p)
 				checkDecisions(t, p)
 				checkSafety(t, p)
-				graphs += graph(p)
-				texts += prose(p)
+				graphs += renderGraph(p)
+				texts += renderProse(p)
 			}
 
 			compareSection(t, archive, "graph", graphs)
@@ -75,12 +75,12 @@ func TestGoldenPlans(t *testing.T) {
 }
 
 // A power cut interrupts a deletion, and the host then starts the VM. It is healthy, so only a finding shows it.
-func TestAGuestWithoutItsDataDisksIsAFinding(t *testing.T) {
+func TestFindingsReportGuestWithoutDataDisks(t *testing.T) {
 	archive, err := txtar.ParseFile("testdata/unfinished-runs-without-its-data.txtar")
 	if err != nil {
 		t.Fatal(err)
 	}
-	story := tell(t, archive)
+	story := parseStory(t, archive)
 	all := assess.Of(story.want, story.seen, story.now).Findings()
 	if !slices.ContainsFunc(all, func(f assess.Finding) bool {
 		return f.Bad && strings.Contains(f.Text, "is running without its data disks")
@@ -94,17 +94,17 @@ func TestHealMovesNoFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	story := tell(t, archive)
+	story := parseStory(t, archive)
 	story.want.HealOnly = true
-	expect.Absent(t, graph(plan.Make(story.want, story.seen, story.now)), "move/", "drain/")
+	expect.Absent(t, renderGraph(plan.Make(story.want, story.seen, story.now)), "move/", "drain/")
 }
 
-func TestARestoreWithoutAFirstServerIsAFinding(t *testing.T) {
+func TestFindingsReportRestoreWithoutFirstServer(t *testing.T) {
 	archive, err := txtar.ParseFile("testdata/op-restore.txtar")
 	if err != nil {
 		t.Fatal(err)
 	}
-	story := tell(t, archive)
+	story := parseStory(t, archive)
 	story.want.Cluster = &homelabv1.ClusterRecord{Restoration: &homelabv1.Restoration{Snapshot: &homelabv1.Snapshot{Name: "before"}}}
 	all := assess.Of(story.want, story.seen, story.now).Findings()
 	if !slices.ContainsFunc(all, func(f assess.Finding) bool { return f.Kind == "restore" && f.Name == "before" }) {
@@ -112,21 +112,21 @@ func TestARestoreWithoutAFirstServerIsAFinding(t *testing.T) {
 	}
 }
 
-func TestARestoreWarnsOfTheSnapshotOfAnotherSpec(t *testing.T) {
+func TestRestoreWarnsOfSnapshotOfAnotherSpec(t *testing.T) {
 	archive, err := txtar.ParseFile("testdata/op-restore.txtar")
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	story := tell(t, archive)
+	story := parseStory(t, archive)
 	story.want.Operation.Snapshot.Guest = "trial-1"
 	story.want.OfOthers = map[string]bool{"trial-1": true}
-	expect.Contains(t, prose(plan.Make(story.want, story.seen, story.now)), "to another cluster: it was taken from trial-1")
+	expect.Contains(t, renderProse(plan.Make(story.want, story.seen, story.now)), "to another cluster: it was taken from trial-1")
 
 	story.want.Operation.OtherSpec = "trial"
 	p := plan.Make(story.want, story.seen, story.now)
 	expect.Equal(t, "number of names to confirm", len(p.GetByName()), 2)
-	expect.Contains(t, prose(p), "of Spec trial, whose cluster still exists")
+	expect.Contains(t, renderProse(p), "of Spec trial, whose cluster still exists")
 }
 
 // compareSection compares one section of a golden file, or replaces it with -update.
@@ -153,7 +153,7 @@ func TestNoStepDependsOnAText(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		s := tell(t, archive)
+		s := parseStory(t, archive)
 		steps := func() (ids []string) {
 			for _, step := range plan.Make(s.want, s.seen, s.now).GetSteps() {
 				ids = append(ids, step.GetId()+" after "+strings.Join(step.GetAfter(), ", "))
@@ -164,9 +164,9 @@ func TestNoStepDependsOnAText(t *testing.T) {
 
 		var facts []*homelabv1.Fact
 		for name, h := range s.seen.Hosts {
-			collect(h.Observation.ProtoReflect(), name, &facts, new([]string))
+			collectFacts(h.Observation.ProtoReflect(), name, &facts, new([]string))
 			for guest, look := range h.Looked {
-				collect(look.ProtoReflect(), guest, &facts, new([]string))
+				collectFacts(look.ProtoReflect(), guest, &facts, new([]string))
 			}
 		}
 		for _, f := range facts {

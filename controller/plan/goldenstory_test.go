@@ -60,7 +60,7 @@ func (s *story) addresses() []string {
 	return all
 }
 
-func tell(t *testing.T, archive *txtar.Archive) *story {
+func parseStory(t *testing.T, archive *txtar.Archive) *story {
 	t.Helper()
 	key, err := mark.NewKey(bytes.Repeat([]byte{9}, mark.KeySize))
 	if err != nil {
@@ -76,8 +76,8 @@ func tell(t *testing.T, archive *txtar.Archive) *story {
 
 	s.want = assess.Desired{Spec: parsed, Fleet: parsed.Name, Guests: map[string]records.Guest{}}
 	s.seen = assess.Observed{Hosts: map[string]inventory.Observed{}}
-	s.remember(t, files["remembered.yaml"])
-	s.asked(t, files["asked.yaml"], files["history.yaml"])
+	s.readRemembered(t, files["remembered.yaml"])
+	s.readRequests(t, files["asked.yaml"], files["history.yaml"])
 
 	var cluster any
 	read(t, files["cluster.yaml"], &cluster)
@@ -85,17 +85,17 @@ func tell(t *testing.T, archive *txtar.Archive) *story {
 		var node any
 		read(t, external, &node)
 		s.seen.External = &homelabv1.K3SLook{}
-		fill(t, s.seen.External.ProtoReflect(), node)
+		fillMessage(t, s.seen.External.ProtoReflect(), node)
 	}
 	for _, name := range parsed.HostNames() {
 		text, ok := files["seen/"+name+".yaml"]
 		if !ok {
 			text = []byte("{}")
 		}
-		s.see(t, name, text, cluster)
+		s.readSeen(t, name, text, cluster)
 	}
 
-	s.inspected(t, files["inspection.yaml"])
+	s.readInspection(t, files["inspection.yaml"])
 	var asked struct{ Upkeep *plan.MaintenanceRequest }
 	read(t, files["asked.yaml"], &asked)
 	if asked.Upkeep != nil {
@@ -106,30 +106,30 @@ func tell(t *testing.T, archive *txtar.Archive) *story {
 	return s
 }
 
-// inspected reads inspection.yaml: the packages of guests, and what depends on hosts.
-func (s *story) inspected(t *testing.T, text []byte) {
+// readInspection reads inspection.yaml: the packages of guests, and what depends on hosts.
+func (s *story) readInspection(t *testing.T, text []byte) {
 	t.Helper()
 	var r struct{ Guests, Hosts, K3s map[string]any }
 	read(t, text, &r)
 	found := assess.Inspection{Guests: map[string]*homelabv1.Packages{}, Hosts: map[string]*homelabv1.HostInspection{}}
 	for name, given := range r.Guests {
 		found.Guests[name] = &homelabv1.Packages{}
-		fill(t, found.Guests[name].ProtoReflect(), given)
+		fillMessage(t, found.Guests[name].ProtoReflect(), given)
 	}
 	for name, given := range r.Hosts {
 		found.Hosts[name] = &homelabv1.HostInspection{}
-		fill(t, found.Hosts[name].ProtoReflect(), given)
+		fillMessage(t, found.Hosts[name].ProtoReflect(), given)
 	}
 	found.K3s = map[string]*homelabv1.K3SLook{}
 	for name, given := range r.K3s {
 		found.K3s[name] = &homelabv1.K3SLook{}
-		fill(t, found.K3s[name].ProtoReflect(), given)
+		fillMessage(t, found.K3s[name].ProtoReflect(), given)
 	}
 	s.want.Inspection = found
 }
 
-// remember reads remembered.yaml.
-func (s *story) remember(t *testing.T, text []byte) {
+// readRemembered reads remembered.yaml.
+func (s *story) readRemembered(t *testing.T, text []byte) {
 	t.Helper()
 	var r struct {
 		Paused    string
@@ -284,9 +284,9 @@ func (s *story) at(t *testing.T, text string) time.Time {
 	return time.Date(2026, 11, 22, clock.Hour(), clock.Minute(), clock.Second(), 0, time.UTC)
 }
 
-// asked reads asked.yaml, what a person confirmed or asked for by name, and
+// readRequests reads asked.yaml, what a person confirmed or asked for by name, and
 // history.yaml, since when signals were seen.
-func (s *story) asked(t *testing.T, asked, history []byte) {
+func (s *story) readRequests(t *testing.T, asked, history []byte) {
 	t.Helper()
 	var a struct {
 		Destroy       []string
@@ -346,8 +346,8 @@ func (s *story) asked(t *testing.T, asked, history []byte) {
 
 func uuidOf(vmid int32) string { return fmt.Sprintf("11111111-0000-4000-8000-%012d", vmid) }
 
-// see reads seen/HOST.yaml.
-func (s *story) see(t *testing.T, name string, text []byte, cluster any) {
+// readSeen reads seen/HOST.yaml.
+func (s *story) readSeen(t *testing.T, name string, text []byte, cluster any) {
 	t.Helper()
 	var r struct {
 		State       string
@@ -378,9 +378,9 @@ func (s *story) see(t *testing.T, name string, text []byte, cluster any) {
 	}
 
 	if state == homelabv1.HostState_HOST_STATE_ONLINE || state == homelabv1.HostState_HOST_STATE_DEGRADED {
-		h.Observation = s.healthy(t, name)
+		h.Observation = s.healthyObservation(t, name)
 		if r.Observation != nil {
-			fill(t, h.Observation.ProtoReflect(), r.Observation)
+			fillMessage(t, h.Observation.ProtoReflect(), r.Observation)
 		}
 		for _, vm := range r.VMs {
 			h.Observation.Vms = append(h.Observation.Vms, s.vm(t, name, vm))
@@ -397,7 +397,7 @@ func (s *story) see(t *testing.T, name string, text []byte, cluster any) {
 	}
 
 	for guest, look := range r.Looks {
-		h.Looked[guest] = s.look(t, guest, look, cluster)
+		h.Looked[guest] = s.guestProbe(t, guest, look, cluster)
 	}
 	s.seen.Hosts[name] = h
 }
@@ -424,12 +424,12 @@ vms_known: "yes"
 cluster_vmids_known: "yes"
 `
 
-func (s *story) healthy(t *testing.T, name string) *homelabv1.Observation {
+func (s *story) healthyObservation(t *testing.T, name string) *homelabv1.Observation {
 	t.Helper()
 	o := &homelabv1.Observation{Host: name, NodeName: name}
 	var node any
 	read(t, []byte(healthyHost), &node)
-	fill(t, o.ProtoReflect(), node)
+	fillMessage(t, o.ProtoReflect(), node)
 	for _, other := range s.want.Spec.HostNames() {
 		o.PveNodes = append(o.PveNodes, &homelabv1.PveNode{Name: other, Online: true})
 	}
@@ -463,7 +463,7 @@ func (s *story) vm(t *testing.T, host string, given map[string]any) *homelabv1.V
 	}
 
 	vm.Name = guest
-	fill(t, vm.ProtoReflect(), given)
+	fillMessage(t, vm.ProtoReflect(), given)
 	if digits, ok := mark.TemplateOf(guest); ok {
 		vm.Name = "hl-template-noble"
 		vm.Template = vm.GetLock() == ""
@@ -478,9 +478,9 @@ func (s *story) vm(t *testing.T, host string, given map[string]any) *homelabv1.V
 	return vm
 }
 
-// look is the probe result of a guest that booted well and holds no k3s; with `member`
+// guestProbe is the probe result of a guest that booted well and holds no k3s; with `member`
 // it is one of the cluster of cluster.yaml.
-func (s *story) look(t *testing.T, guest string, given map[string]any, cluster any) *homelabv1.GuestLook {
+func (s *story) guestProbe(t *testing.T, guest string, given map[string]any, cluster any) *homelabv1.GuestLook {
 	t.Helper()
 	yes := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}
 	no := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO}
@@ -492,13 +492,13 @@ func (s *story) look(t *testing.T, guest string, given map[string]any, cluster a
 		if s.want.Spec.Guests[guest].IsServer() {
 			l.K3S.ServerActive = yes
 			l.K3S.ServerData = yes
-			fill(t, l.GetK3S().ProtoReflect(), cluster)
+			fillMessage(t, l.GetK3S().ProtoReflect(), cluster)
 		} else {
 			l.K3S.AgentActive = yes
 			l.K3S.AgentData = yes
 		}
 	}
 	delete(given, "member")
-	fill(t, l.ProtoReflect(), given)
+	fillMessage(t, l.ProtoReflect(), given)
 	return l
 }

@@ -68,8 +68,8 @@ func drawFleetOn(t *rapid.T, hosts int) *plantest.World {
 	return w
 }
 
-// breaks is one thing that goes wrong in a fleet; what it did can be mended.
-func breaks(t *rapid.T, w *plantest.World) {
+// injectFault is one thing that goes wrong in a fleet; what it did can be mended.
+func injectFault(t *rapid.T, w *plantest.World) {
 	h := w.Hosts[rapid.SampledFrom(w.Spec.HostNames()).Draw(t, "host")]
 	var vm *plantest.VM
 	if vmids := slices.Sorted(maps.Keys(h.VMs)); len(vmids) > 0 {
@@ -128,8 +128,8 @@ func breaks(t *rapid.T, w *plantest.World) {
 	}
 }
 
-// mend takes back what went wrong around the guests.
-func mend(w *plantest.World) {
+// clearFaults takes back what went wrong around the guests.
+func clearFaults(w *plantest.World) {
 	for _, h := range w.Hosts {
 		h.Off = false
 		h.AgentGone = false
@@ -150,33 +150,33 @@ func mend(w *plantest.World) {
 // to rest, and then does nothing.
 func TestNothingIsLostWhateverBreaks(t *testing.T) {
 	t.Parallel()
-	check(t, worlds, func(t *rapid.T) {
+	checkProperty(t, worlds, func(t *rapid.T) {
 		w := drawFleet(t)
 		for range rapid.IntRange(1, 4).Draw(t, "rounds") {
 			for range rapid.IntRange(0, 2).Draw(t, "breaks at once") {
-				breaks(t, w)
+				injectFault(t, w)
 			}
 			if rapid.IntRange(0, 2).Draw(t, "mended") == 0 {
-				mend(w)
+				clearFaults(w)
 			}
 			apply(t, w, rapid.IntRange(0, 1).Draw(t, "luck"))
 			w.Now = w.Now.Add(rapid.SampledFrom([]time.Duration{0, time.Minute, time.Hour}).Draw(t, "later"))
 			mustNotViolate(t, w)
 		}
 
-		mend(w)
+		clearFaults(w)
 		var p *homelabv1.Plan
 		for range 12 {
 			w.Watch(11 * time.Minute)
 			p = w.Plan()
-			if len(deeds(p)) == 0 {
+			if len(changingSteps(p)) == 0 {
 				break
 			}
 			w.Apply(p, func(*homelabv1.Step) plantest.Outcome { return plantest.Well })
 			w.Now = w.Now.Add(20 * time.Minute)
 			mustNotViolate(t, w)
 		}
-		if len(deeds(p)) > 0 {
+		if len(changingSteps(p)) > 0 {
 			t.Fatalf("it never comes to rest: %s", render(p))
 		}
 	})

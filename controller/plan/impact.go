@@ -65,7 +65,7 @@ func AddImpacts(p *homelabv1.Plan, impacts []*homelabv1.Impact) {
 
 	var closed [takesDisk + 1][]*homelabv1.ClosedBudget
 	for i, o := range Outages(p) {
-		rule := ruleOf(o[0])
+		rule := budgetRuleOf(o[0])
 		closed[rule] = append(closed[rule], impacts[i].GetBudgets()...)
 	}
 	for rule, budgets := range closed {
@@ -85,7 +85,7 @@ const (
 	takesDisk
 )
 
-func ruleOf(s *homelabv1.Step) budgetRule {
+func budgetRuleOf(s *homelabv1.Step) budgetRule {
 	switch {
 	case s.GetKeepsBudgets():
 		return keeps

@@ -14,8 +14,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// TestWhyAnOldSystemDiskIsNotKept: the plan says so, and that the disk is destroyed.
-func TestWhyAnOldSystemDiskIsNotKept(t *testing.T) {
+// TestPlanExplainsWhySystemDiskIsNotRetained: the plan says so, and that the disk is destroyed.
+func TestPlanExplainsWhySystemDiskIsNotRetained(t *testing.T) {
 	text, err := os.ReadFile("testdata/kept-recreate.txtar")
 	if err != nil {
 		t.Fatal(err)
@@ -46,7 +46,7 @@ func TestWhyAnOldSystemDiskIsNotKept(t *testing.T) {
 		{name: "no VMID", old: "vmids: 200-299", now: "vmids: 251-251", why: "no VMID is free in vmids: 251-251"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := tell(t, txtar.Parse(bytes.Replace(text, []byte(c.old), []byte(c.now), 1)))
+			s := parseStory(t, txtar.Parse(bytes.Replace(text, []byte(c.old), []byte(c.now), 1)))
 			p := plan.Make(s.want, s.seen, s.now)
 
 			var destroy *homelabv1.Step
@@ -72,13 +72,13 @@ func TestWhyAnOldSystemDiskIsNotKept(t *testing.T) {
 	}
 }
 
-func TestTwoKeptDisksOfAGuestNeverExpireTogether(t *testing.T) {
+func TestRetainedDisksOfOneGuestNeverExpireTogether(t *testing.T) {
 	text, err := os.ReadFile("testdata/op-undo.txtar")
 	if err != nil {
 		t.Fatal(err)
 	}
 	until := func(text []byte) int64 {
-		s := tell(t, txtar.Parse(text))
+		s := parseStory(t, txtar.Parse(text))
 		for _, step := range plan.Make(s.want, s.seen, s.now).GetSteps() {
 			if step.GetAction() == homelabv1.Action_ACTION_DETACH {
 				return step.GetKept().GetUntil().GetSeconds()

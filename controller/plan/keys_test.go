@@ -118,7 +118,7 @@ var atOnce = []string{
 func TestPlanMentionsEveryChangedKey(t *testing.T) {
 	archive := txtar.Parse([]byte(changeable))
 	make := func(over string) string {
-		s := tell(t, archive)
+		s := parseStory(t, archive)
 		base := s.want.Spec
 		for name, rec := range s.want.Guests {
 			g := base.Guests[name]
@@ -139,9 +139,9 @@ func TestPlanMentionsEveryChangedKey(t *testing.T) {
 		}
 
 		if over != "" {
-			s.want.Spec = changed(t, archive.Files[0].Data, over)
+			s.want.Spec = changedSpec(t, archive.Files[0].Data, over)
 		}
-		return prose(plan.Make(s.want, s.seen, s.now))
+		return renderProse(plan.Make(s.want, s.seen, s.now))
 	}
 
 	same := make("")
@@ -177,8 +177,8 @@ func TestPlanMentionsEveryChangedKey(t *testing.T) {
 	}
 }
 
-// changed is the Spec with YAML over the guest db.
-func changed(t *testing.T, text []byte, over string) *spec.Spec {
+// changedSpec is the Spec with YAML over the guest db.
+func changedSpec(t *testing.T, text []byte, over string) *spec.Spec {
 	t.Helper()
 	var all, with map[string]any
 	read(t, text, &all)

@@ -100,15 +100,15 @@ func (k *operator) How(s *homelabv1.Step, blocked string) plantest.Outcome {
 	if blocked != "" && k.calm {
 		k.fail(s.GetId() + " is refused at its turn: " + blocked)
 	}
-	k.checkGate(s)
+	k.checkHealthCheckOrder(s)
 	if k.lucky || rapid.IntRange(0, 19).Draw(k.t, "goes") < 19 {
 		return plantest.Well
 	}
 	return rapid.SampledFrom([]plantest.Outcome{plantest.Fails, plantest.Unheard}).Draw(k.t, "how")
 }
 
-// checkGate fails if a step interrupts a guest that works, or changes a host, after a check has failed for another guest.
-func (k *operator) checkGate(s *homelabv1.Step) {
+// checkHealthCheckOrder fails if a step interrupts a guest that works, or changes a host, after a check has failed for another guest.
+func (k *operator) checkHealthCheckOrder(s *homelabv1.Step) {
 	g := k.state.Guest(s.GetGuest())
 	ofHost := s.GetAction() == homelabv1.Action_ACTION_HOST_INSTALL || s.GetAction() == homelabv1.Action_ACTION_REBOOT
 	ofGuest := g != nil && interrupts(s) && g.Condition.Health == assess.Healthy
@@ -131,8 +131,8 @@ func (k *operator) checkGate(s *homelabv1.Step) {
 	}
 }
 
-// trouble is one fault that a rollout may meet.
-func (k *operator) trouble() {
+// injectFault is one fault that a rollout may meet.
+func (k *operator) injectFault() {
 	name := rapid.SampledFrom(k.Spec.GuestNames()).Draw(k.t, "guest")
 	h, vm := k.Hosts[k.Spec.Guests[name].Host], k.vm(name)
 	kind := rapid.SampledFrom([]string{"verify", "verify", "k3s.verify", "breaks", "breaks", "repository", "host's repository", "Ceph", "stays off", "bad luck"}).Draw(k.t, "trouble")
@@ -143,7 +143,7 @@ func (k *operator) trouble() {
 	case kind == "k3s.verify":
 		k.ClusterFailsFrom = rapid.IntRange(1, 3).Draw(k.t, "from")
 	case kind == "breaks":
-		breaks(k.t, k.World)
+		injectFault(k.t, k.World)
 		if len(k.Memory) == 0 { // only the records know of a failure
 			clear(k.Failed)
 		}
@@ -193,11 +193,11 @@ func (k *operator) drawRollout() (run func() bool, ends bool) {
 		ask.Hosts = k.Spec.HostNames()
 		ask.NoRestart = strings.HasSuffix(kind, "--no-restart")
 	}
-	return func() bool { return k.maintain(ask) }, !ask.Reboots
+	return func() bool { return k.runUpdateStages(ask) }, !ask.Reboots
 }
 
-// maintain runs the stages of an update, in which each machine boots at most once.
-func (k *operator) maintain(ask plan.MaintenanceRequest) bool {
+// runUpdateStages runs the stages of an update, in which each machine boots at most once.
+func (k *operator) runUpdateStages(ask plan.MaintenanceRequest) bool {
 	limits := map[*plantest.System]int{}
 	for _, sys := range systems(k.World) {
 		limits[sys] = sys.Boots + 1
@@ -219,7 +219,7 @@ func (k *operator) maintain(ask plan.MaintenanceRequest) bool {
 // a fault the command succeeds, and then has nothing left to do.
 func TestARolloutStopsAtItsFirstFailure(t *testing.T) {
 	t.Parallel()
-	check(t, worlds/40, func(t *rapid.T) {
+	checkProperty(t, worlds/40, func(t *rapid.T) {
 		k := &operator{people: &people{World: drawFleetOn(t, rapid.IntRange(1, 3).Draw(t, "hosts")), t: t}, calm: true, lucky: true}
 		drawVerify(t, k.World)
 		drawUpdates(t, k.World)
@@ -227,7 +227,7 @@ func TestARolloutStopsAtItsFirstFailure(t *testing.T) {
 
 		for round := range 3 {
 			for range rapid.IntRange(0, 2).Draw(t, "troubles") {
-				k.trouble()
+				k.injectFault()
 			}
 
 			k.story = append(k.story, "run")
@@ -235,8 +235,8 @@ func TestARolloutStopsAtItsFirstFailure(t *testing.T) {
 			switch ok := run(); {
 			case len(k.Violations) > 0:
 				k.fail(strings.Join(k.Violations, "\n"))
-			case k.calm && (!ok || k.ill() != ""):
-				k.fail("nothing is broken, and it does not succeed\n" + k.ill())
+			case k.calm && (!ok || k.unhealthyGuests() != ""):
+				k.fail("nothing is broken, and it does not succeed\n" + k.unhealthyGuests())
 			case k.calm && ends && round > 0 && k.steps > 0:
 				k.fail("it has something to do again")
 			}

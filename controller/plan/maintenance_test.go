@@ -11,16 +11,16 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestAnUnhealthyGuestKeepsItsOldKernels(t *testing.T) {
-	s := golden(t, "upkeep-fleet")
+func TestUnhealthyGuestKeepsOldKernels(t *testing.T) {
+	s := loadGoldenStory(t, "upkeep-fleet")
 	assess.Of(s.want, s.seen, s.now).Guest("nas").VM.Power = homelabv1.Power_POWER_STOPPED
 	kernels := map[records.Machine][]string{"guest/nas": {"6.1"}, "guest/w-1": {"6.1"}}
 	s.want.Operation = &assess.Operation{Kind: assess.OpRemoveKernels, Maintenance: &assess.MaintenanceStage{Kernels: kernels}}
 	wantStepsAndText(t, plan.Make(s.want, s.seen, s.now), "", []string{"remove_kernels/pve1/w-1"}, "")
 }
 
-func TestARebootWaitsForAStartDelayOnAnotherHost(t *testing.T) {
-	s := golden(t, "upkeep-fleet")
+func TestRebootWaitsForStartDelayOnAnotherHost(t *testing.T) {
+	s := loadGoldenStory(t, "upkeep-fleet")
 	st := assess.Of(s.want, s.seen, s.now)
 	st.Fleet.Hosts["pve2"].Obs.Uptimes = &homelabv1.Uptimes{Seconds: map[int32]int64{151: 10}}
 	s.want.Maintenance = map[records.Machine]records.Maintenance{"host/pve2": {Awaited: []records.Awaited{{VMID: 151, BootID: "earlier", Up: time.Minute}}}}
@@ -29,7 +29,7 @@ func TestARebootWaitsForAStartDelayOnAnotherHost(t *testing.T) {
 }
 
 func TestEachValueOfDespiteHasOneMeaning(t *testing.T) {
-	s := golden(t, "upkeep-fleet")
+	s := loadGoldenStory(t, "upkeep-fleet")
 	s.want.Maintenance = map[records.Machine]records.Maintenance{"host/old": {Suspect: records.PackageSet{Kernel: "9.9"}}}
 	vm := records.Awaited{VMID: 151, Name: "local"}
 
@@ -51,7 +51,7 @@ func TestEachValueOfDespiteHasOneMeaning(t *testing.T) {
 }
 
 func TestHealLeavesAloneTheGuestsThatAWaitingUpdateHasStopped(t *testing.T) {
-	s := golden(t, "op-undrain")
+	s := loadGoldenStory(t, "op-undrain")
 	s.want.Operation = nil
 	s.want.HealOnly = true
 	for host, drain := range s.want.Drained {

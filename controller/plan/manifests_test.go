@@ -31,8 +31,8 @@ func TestManifestsThroughAnOlderAgentAreJudgedByTheLastSpec(t *testing.T) {
 		"a rename":              {map[string]string{"old": space("db")}, false, "hlctl hosts upgrade"},
 		"what it had not known": {map[string]string{"db": space("db")}, true, "hlctl hosts upgrade"},
 	} {
-		s := tell(t, archive)
-		last := tell(t, archive).want.Spec
+		s := parseStory(t, archive)
+		last := parseStory(t, archive).want.Spec
 		last.K3s.Manifests = tc.had
 		r := s.want.Guests["k3s-1"]
 		r.K3sFiles = k3s.Sums(last.K3s.Files(k3s.Server))
@@ -58,7 +58,7 @@ func TestLargeManifestsWaitForANewerAgent(t *testing.T) {
 	}
 
 	for _, takes := range []bool{false, true} {
-		s := tell(t, archive)
+		s := parseStory(t, archive)
 		s.want.Spec.K3s.Manifests["large"] = "#" + strings.Repeat("x", 1<<20)
 		r := s.want.Guests["k3s-1"]
 		r.K3sFiles = nil

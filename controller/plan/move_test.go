@@ -30,7 +30,7 @@ func newMover(t *testing.T) *mover {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &mover{story: tell(t, archive)}
+	m := &mover{story: parseStory(t, archive)}
 	m.want.Spec.Guests["web"].Host = "pve1"
 	m.from = m.seen.Hosts["pve1"].Observation
 	m.to = m.seen.Hosts["pve2"].Observation
@@ -44,12 +44,12 @@ func newMover(t *testing.T) *mover {
 			o.Storages = append(o.Storages, s)
 		}
 	}
-	m.on("local", "local")
+	m.setStorages("local", "local")
 	return m
 }
 
-// on gives the guest a full disk and a cloud-init drive on one storage, and has the Spec send it to another.
-func (m *mover) on(from, to string) {
+// setStorages gives the guest a full disk and a cloud-init drive on one storage, and has the Spec send it to another.
+func (m *mover) setStorages(from, to string) {
 	m.want.Spec.Hosts["pve1"].Storages["disks"] = from
 	m.want.Spec.Hosts["pve2"].Storages["disks"] = to
 	disk := from + ":vm-201-disk-0"
@@ -61,10 +61,10 @@ func (m *mover) on(from, to string) {
 	m.vm.Drives = []*homelabv1.Drive{{Slot: "scsi0", Volid: disk, SizeBytes: 20 << 30}, {Slot: "ide2", Volid: cloudInit, Cdrom: true}}
 }
 
-func (m *mover) add(d *homelabv1.Drive) { m.vm.Drives = append(m.vm.Drives, d) }
+func (m *mover) addDrive(d *homelabv1.Drive) { m.vm.Drives = append(m.vm.Drives, d) }
 
-// drop gives the VM devices that an earlier Spec had.
-func (m *mover) drop(devices *homelabv1.Hardware) {
+// addDroppedDevices gives the VM devices that an earlier Spec had.
+func (m *mover) addDroppedDevices(devices *homelabv1.Hardware) {
 	r := m.want.Guests["db"]
 	r.Applied = devices
 	m.vm.Hardware.Pci = devices.GetPci()
@@ -73,7 +73,7 @@ func (m *mover) drop(devices *homelabv1.Hardware) {
 	m.vm.Hardware.Options = map[string]string{"ostype": "l26"}
 }
 
-func (m *mover) snapshot() {
+func (m *mover) addSnapshot() {
 	m.vm.Snapshots = []string{"before"}
 	m.vm.Drives[0].InSnapshot = true
 }
@@ -112,7 +112,7 @@ func (m *mover) outcome() string {
 }
 
 // Each row is a rule of QemuMigrate.pm, or of a storage plugin.
-func TestThePlanKnowsWhatProxmoxMigrates(t *testing.T) {
+func TestPlanKnowsWhatProxmoxCanMigrate(t *testing.T) {
 	const zfsClone = "zfspool:base-9000-disk-0/vm-201-disk-0"
 	otherCPU := func(m *mover) {
 		m.vm.Hardware.Options = map[string]string{"cpu": "host"}
@@ -139,59 +139,59 @@ func TestThePlanKnowsWhatProxmoxMigrates(t *testing.T) {
 		{"within a release", releases("9.2.11", "9.1.1"), "live"},
 		{"to an unknown release", releases("9.2.11", ""), "live"},
 		{"a linked clone in a file", func(m *mover) { m.vm.Drives[0].Volid = "local:9000/base-9000-disk-0.raw/201/vm-201-disk-0.qcow2" }, "live, unlinks scsi0"},
-		{"a linked clone on ZFS", func(m *mover) { m.on("zfspool", "zfspool"); m.vm.Drives[0].Volid = zfsClone }, "stopped, unlinks scsi0"},
+		{"a linked clone on ZFS", func(m *mover) { m.setStorages("zfspool", "zfspool"); m.vm.Drives[0].Volid = zfsClone }, "stopped, unlinks scsi0"},
 		{"a linked clone on shared storage", func(m *mover) {
-			m.on("nfs", "nfs")
+			m.setStorages("nfs", "nfs")
 			m.vm.Drives[0].Volid = "nfs:9000/base-9000-disk-0.raw/201/vm-201-disk-0.qcow2"
 		}, "live"},
 		{"a linked clone without room for its copy", func(m *mover) {
-			m.on("zfspool", "zfspool")
+			m.setStorages("zfspool", "zfspool")
 			m.vm.Drives[0].Volid = zfsClone
 			m.storage(m.from, "zfspool").FreeBytes = 5 << 30
 		}, "storage zfspool of pve1: 20 GiB needed, 5 GiB free"},
-		{"a linked clone with a snapshot", func(m *mover) { m.on("zfspool", "zfspool"); m.vm.Drives[0].Volid = zfsClone; m.snapshot() }, "qm delsnapshot 201 NAME"},
-		{"a detached linked clone", func(m *mover) { m.add(&homelabv1.Drive{Slot: "unused0", Volid: zfsClone}) }, "qm set 201 --delete unused0"},
+		{"a linked clone with a snapshot", func(m *mover) { m.setStorages("zfspool", "zfspool"); m.vm.Drives[0].Volid = zfsClone; m.addSnapshot() }, "qm delsnapshot 201 NAME"},
+		{"a detached linked clone", func(m *mover) { m.addDrive(&homelabv1.Drive{Slot: "unused0", Volid: zfsClone}) }, "qm set 201 --delete unused0"},
 		{"a linked clone and an older agent", func(m *mover) {
 			m.vm.Drives = nil
 			m.vm.Volumes = []*homelabv1.Volume{{Slot: "scsi0", Volid: zfsClone}}
 		}, "hlctl hosts upgrade pve1"},
 
-		{"from LVM-thin to a folder", func(m *mover) { m.on("lvmthin", "local") }, "live, lvmthin to local"},
-		{"from LVM-thin to LVM, stopped", func(m *mover) { m.on("lvmthin", "lvm"); otherCPU(m) }, "stopped, lvmthin to lvm"},
-		{"from LVM-thin to ZFS", func(m *mover) { m.on("lvmthin", "zfspool") }, "cannot send the cloud-init drive from lvmthin (lvmthin) to zfspool (zfspool) of pve2\nto migrate without that drive, on pve1: qm set 201 --ide2 none,media=cdrom"},
-		{"the same without a cloud-init drive", func(m *mover) { m.on("lvmthin", "zfspool"); m.vm.Drives = m.vm.Drives[:1] }, "live, lvmthin to zfspool"},
-		{"the same, stopped", func(m *mover) { m.on("lvmthin", "zfspool"); otherCPU(m) }, "cannot send disk scsi0 (lvmthin:vm-201-disk-0)"},
-		{"from ZFS to a folder", func(m *mover) { m.on("zfspool", "local") }, "cannot send the cloud-init drive"},
-		{"a qcow2 cloud-init drive to LVM-thin", func(m *mover) { m.on("local", "lvmthin") }, "cannot send the cloud-init drive"},
-		{"from a folder to shared storage", func(m *mover) { m.on("local", "nfs") }, "live, local to nfs"},
-		{"a storage of another type", func(m *mover) { m.on("lvm", "lvm"); m.storage(m.from, "lvm").Type = "drbd" }, "cannot migrate disks from storage lvm (drbd)"},
+		{"from LVM-thin to a folder", func(m *mover) { m.setStorages("lvmthin", "local") }, "live, lvmthin to local"},
+		{"from LVM-thin to LVM, stopped", func(m *mover) { m.setStorages("lvmthin", "lvm"); otherCPU(m) }, "stopped, lvmthin to lvm"},
+		{"from LVM-thin to ZFS", func(m *mover) { m.setStorages("lvmthin", "zfspool") }, "cannot send the cloud-init drive from lvmthin (lvmthin) to zfspool (zfspool) of pve2\nto migrate without that drive, on pve1: qm set 201 --ide2 none,media=cdrom"},
+		{"the same without a cloud-init drive", func(m *mover) { m.setStorages("lvmthin", "zfspool"); m.vm.Drives = m.vm.Drives[:1] }, "live, lvmthin to zfspool"},
+		{"the same, stopped", func(m *mover) { m.setStorages("lvmthin", "zfspool"); otherCPU(m) }, "cannot send disk scsi0 (lvmthin:vm-201-disk-0)"},
+		{"from ZFS to a folder", func(m *mover) { m.setStorages("zfspool", "local") }, "cannot send the cloud-init drive"},
+		{"a qcow2 cloud-init drive to LVM-thin", func(m *mover) { m.setStorages("local", "lvmthin") }, "cannot send the cloud-init drive"},
+		{"from a folder to shared storage", func(m *mover) { m.setStorages("local", "nfs") }, "live, local to nfs"},
+		{"a storage of another type", func(m *mover) { m.setStorages("lvm", "lvm"); m.storage(m.from, "lvm").Type = "drbd" }, "cannot migrate disks from storage lvm (drbd)"},
 
-		{"shared storage needs no room", func(m *mover) { m.on("nfs", "nfs"); m.storage(m.to, "nfs").FreeBytes = 1 << 20 }, "live"},
-		{"local storage needs room", func(m *mover) { m.on("lvm", "lvm"); m.storage(m.to, "lvm").FreeBytes = 1 << 30 }, "storage lvm of pve2: 20 GiB needed"},
-		{"shared storage that is off there", func(m *mover) { m.on("nfs", "nfs"); m.storage(m.to, "nfs").Active = fact.No("") }, "is not active on pve2"},
+		{"shared storage needs no room", func(m *mover) { m.setStorages("nfs", "nfs"); m.storage(m.to, "nfs").FreeBytes = 1 << 20 }, "live"},
+		{"local storage needs room", func(m *mover) { m.setStorages("lvm", "lvm"); m.storage(m.to, "lvm").FreeBytes = 1 << 30 }, "storage lvm of pve2: 20 GiB needed"},
+		{"shared storage that is off there", func(m *mover) { m.setStorages("nfs", "nfs"); m.storage(m.to, "nfs").Active = fact.No("") }, "is not active on pve2"},
 		{"the storage of images does not count", func(m *mover) { m.want.Spec.Hosts["pve2"].Storages["images"] = "gone" }, "live"},
-		{"a disk that an administrator has moved", func(m *mover) { m.on("lvm", "local"); m.want.Spec.Hosts["pve1"].Storages["disks"] = "local" }, "live"},
+		{"a disk that an administrator has moved", func(m *mover) { m.setStorages("lvm", "local"); m.want.Spec.Hosts["pve1"].Storages["disks"] = "local" }, "live"},
 
-		{"a local CD", func(m *mover) { m.add(&homelabv1.Drive{Slot: "ide3", Volid: "local:iso/tools.iso", Cdrom: true}) }, "qm set 201 --ide3 none,media=cdrom"},
-		{"the host's CD drive", func(m *mover) { m.add(&homelabv1.Drive{Slot: "ide3", Volid: "cdrom", Cdrom: true}) }, "its CD cdrom is only on pve1"},
-		{"a shared CD", func(m *mover) { m.add(&homelabv1.Drive{Slot: "ide3", Volid: "nfs:iso/tools.iso", Cdrom: true}) }, "live"},
-		{"a whole disk", func(m *mover) { m.add(&homelabv1.Drive{Slot: "sata0", Volid: "/dev/disk/by-id/x"}) }, "is a device or file of pve1"},
-		{"a whole disk that all hosts have", func(m *mover) { m.add(&homelabv1.Drive{Slot: "sata0", Volid: "/dev/disk/by-id/x", Shared: true}) }, "live"},
-		{"a local volume of another VMID", func(m *mover) { m.add(&homelabv1.Drive{Slot: "scsi1", Volid: "lvm:vm-9999-pvc-1"}) }, "belongs to VMID 9999"},
-		{"a shared volume of another VMID", func(m *mover) { m.add(&homelabv1.Drive{Slot: "scsi1", Volid: "nfs:9999/vm-9999-pvc-1.raw"}) }, "live"},
+		{"a local CD", func(m *mover) { m.addDrive(&homelabv1.Drive{Slot: "ide3", Volid: "local:iso/tools.iso", Cdrom: true}) }, "qm set 201 --ide3 none,media=cdrom"},
+		{"the host's CD drive", func(m *mover) { m.addDrive(&homelabv1.Drive{Slot: "ide3", Volid: "cdrom", Cdrom: true}) }, "its CD cdrom is only on pve1"},
+		{"a shared CD", func(m *mover) { m.addDrive(&homelabv1.Drive{Slot: "ide3", Volid: "nfs:iso/tools.iso", Cdrom: true}) }, "live"},
+		{"a whole disk", func(m *mover) { m.addDrive(&homelabv1.Drive{Slot: "sata0", Volid: "/dev/disk/by-id/x"}) }, "is a device or file of pve1"},
+		{"a whole disk that all hosts have", func(m *mover) { m.addDrive(&homelabv1.Drive{Slot: "sata0", Volid: "/dev/disk/by-id/x", Shared: true}) }, "live"},
+		{"a local volume of another VMID", func(m *mover) { m.addDrive(&homelabv1.Drive{Slot: "scsi1", Volid: "lvm:vm-9999-pvc-1"}) }, "belongs to VMID 9999"},
+		{"a shared volume of another VMID", func(m *mover) { m.addDrive(&homelabv1.Drive{Slot: "scsi1", Volid: "nfs:9999/vm-9999-pvc-1.raw"}) }, "live"},
 
-		{"a snapshot on ZFS", func(m *mover) { m.on("zfspool", "zfspool"); m.snapshot() }, "stopped"},
-		{"a snapshot in qcow2", func(m *mover) { m.vm.Drives[0].Volid = "local:201/vm-201-disk-0.qcow2"; m.snapshot() }, "stopped"},
+		{"a snapshot on ZFS", func(m *mover) { m.setStorages("zfspool", "zfspool"); m.addSnapshot() }, "stopped"},
+		{"a snapshot in qcow2", func(m *mover) { m.vm.Drives[0].Volid = "local:201/vm-201-disk-0.qcow2"; m.addSnapshot() }, "stopped"},
 		{"a snapshot in a chain of volumes", func(m *mover) {
 			m.vm.Drives[0].Volid = "local:201/vm-201-disk-0.qcow2"
 			m.storage(m.from, "local").VolumeChain = true
-			m.snapshot()
+			m.addSnapshot()
 		}, "does not migrate snapshots on storage local"},
-		{"a snapshot on LVM-thin", func(m *mover) { m.on("lvmthin", "lvmthin"); m.snapshot() }, "does not migrate snapshots on storage lvmthin"},
-		{"a snapshot on shared storage", func(m *mover) { m.on("nfs", "nfs"); m.snapshot() }, "live"},
+		{"a snapshot on LVM-thin", func(m *mover) { m.setStorages("lvmthin", "lvmthin"); m.addSnapshot() }, "does not migrate snapshots on storage lvmthin"},
+		{"a snapshot on shared storage", func(m *mover) { m.setStorages("nfs", "nfs"); m.addSnapshot() }, "live"},
 		{"a snapshot that is replicated", func(m *mover) {
-			m.on("zfspool", "zfspool")
-			m.snapshot()
+			m.setStorages("zfspool", "zfspool")
+			m.addSnapshot()
 			m.vm.Replications = []*homelabv1.Replication{{Node: "pve2"}}
 			m.storage(m.to, "zfspool").FreeBytes = 1 << 30
 		}, "live"},
@@ -204,8 +204,8 @@ func TestThePlanKnowsWhatProxmoxMigrates(t *testing.T) {
 			m.to.Mappings = []string{"usb:zigbee"}
 		}, "stopped"},
 		{"a device that is not mapped there", func(m *mover) { m.vm.Hardware.Pci = []string{"mapping=gpu"} }, "no known resource mapping on pve2"},
-		{"a USB device that has left the Spec", func(m *mover) { m.drop(&homelabv1.Hardware{Usb: []string{"18d1:9302"}}) }, "live"},
-		{"a PCI device that has left the Spec", func(m *mover) { m.drop(&homelabv1.Hardware{Pci: []string{"0000:01:00.0"}}) }, "stopped"},
+		{"a USB device that has left the Spec", func(m *mover) { m.addDroppedDevices(&homelabv1.Hardware{Usb: []string{"18d1:9302"}}) }, "live"},
+		{"a PCI device that has left the Spec", func(m *mover) { m.addDroppedDevices(&homelabv1.Hardware{Pci: []string{"0000:01:00.0"}}) }, "stopped"},
 		{"a USB device that is new in the Spec", func(m *mover) {
 			m.want.Spec.Guests["db"].USB = []string{"18d1:9302"}
 			m.from.UsbDevices = []string{"18d1:9302"}
@@ -243,9 +243,9 @@ func TestThePlanKnowsWhatProxmoxMigrates(t *testing.T) {
 }
 
 // Several kinds name one storage, and the other host has another for each.
-func TestTheStoragesOfAMoveFollowItsDisks(t *testing.T) {
+func TestMoveStoragesFollowDisks(t *testing.T) {
 	m := newMover(t)
-	m.on("lvm", "lvmthin")
+	m.setStorages("lvm", "lvmthin")
 	maps.Copy(m.want.Spec.Hosts["pve1"].Storages, map[string]string{"bulk": "lvm", "fast": "lvm"})
 	maps.Copy(m.want.Spec.Hosts["pve2"].Storages, map[string]string{"bulk": "btrfs", "fast": "local"})
 	expect.Equal(t, "outcome", m.outcome(), "live, lvm to lvmthin")
@@ -254,14 +254,14 @@ func TestTheStoragesOfAMoveFollowItsDisks(t *testing.T) {
 	expect.Contains(t, m.outcome(), "its disks scsi0 and scsi1 are both on lvm, and Proxmox cannot send one to lvmthin and the other to btrfs")
 }
 
-func TestTwoMovesDoNotTakeTheSameRoom(t *testing.T) {
+func TestMovesDoNotReserveTheSameSpace(t *testing.T) {
 	m := newMover(t)
 	m.want.Spec.Guests["web"].Host = "pve2"
 	m.storage(m.to, "local").FreeBytes = 30 << 30
-	expect.Contains(t, prose(plan.Make(m.want, m.seen, m.now)), "migrate/pve1/db", "20 GiB needed, 10 GiB free, 20 GiB for guests of this plan")
+	expect.Contains(t, renderProse(plan.Make(m.want, m.seen, m.now)), "migrate/pve1/db", "20 GiB needed, 10 GiB free, 20 GiB for guests of this plan")
 }
 
-func TestASnippetFollowsAVMThatProxmoxHasMoved(t *testing.T) {
+func TestSnippetFollowsVMMovedByProxmox(t *testing.T) {
 	const file, volid = "hl-lab-db-1.yaml", "local:snippets/hl-lab-db-1.yaml"
 	for _, c := range []struct {
 		name   string

@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestOnlyANewerAgentWritesNetworkData(t *testing.T) {
+func TestNetworkDataNeedsNewerAgent(t *testing.T) {
 	for _, c := range []struct {
 		name, host string
 		newer      bool

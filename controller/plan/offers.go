@@ -17,7 +17,7 @@ const offerGuests = 1_000
 // Offers returns the Offers, which reuse the plans that were made so far.
 func (a *Adviser) Offers() Offers {
 	limited := *a
-	limited.limit = (len(a.trials)-1)*len(a.st.Guests) + offerGuests
+	limited.trialLimit = (len(a.trials)-1)*len(a.st.Guests) + offerGuests
 	return Offers{&limited}
 }
 
@@ -25,7 +25,7 @@ func (a *Adviser) Offers() Offers {
 func (o Offers) ForKept(d *homelabv1.KeptDisk) []remediation.Way {
 	for _, k := range o.a.st.KeptOf(d.GetGuest()) {
 		if k.Host == d.GetHost() && k.VM.GetVmid() == d.GetVmid() {
-			return o.a.forKept(&k, "to restore the disk")
+			return o.a.fixesForRetainedDisk(&k, "to restore the disk")
 		}
 	}
 	return nil
@@ -42,13 +42,13 @@ func (o Offers) ToRenew(guest string) []remediation.Way {
 }
 
 func (o Offers) best(guest string, w remediation.Way) []remediation.Way {
-	ways := o.a.search(o.a.st.Guest(guest), w)
+	ways := o.a.bestFixes(o.a.st.Guest(guest), w)
 	return ways[:min(len(ways), 1)]
 }
 
 // UpgradeObstacle says why an upgrade of k3s would not run now, or returns "".
 func (o Offers) UpgradeObstacle(version string) string {
-	if o.a.exhausted() {
+	if o.a.isOverTrialLimit() {
 		return ""
 	}
 	want := o.a.st.Desired
@@ -56,7 +56,7 @@ func (o Offers) UpgradeObstacle(version string) string {
 	want.Spec.K3s = new(*want.Spec.K3s)
 	want.Spec.K3s.Version = version
 	want.Operation = &assess.Operation{Kind: assess.OpUpgrade, Version: version}
-	return whyIdle(unsigned(want, o.a.seen, o.a.st.Now))
+	return whyIdle(planWithoutDigest(want, o.a.seen, o.a.st.Now))
 }
 
 // UpdateObstacle says why the guests' pending updates would not be installed now, or returns "".
@@ -67,7 +67,7 @@ func (o Offers) UpdateObstacle() string {
 			names = append(names, g.Name)
 		}
 	}
-	p, _ := o.a.plan(remediation.Update.To("", names...))
+	p, _ := o.a.planFirstStep(remediation.Update.To("", names...))
 	return whyIdle(p)
 }
 

@@ -20,7 +20,7 @@ func (s *story) offers() plan.Offers {
 	return plan.NewAdviser(assess.Of(s.want, s.seen, s.now), s.seen).Offers()
 }
 
-func TestAdviceForAKeptDiskIsNeverRefused(t *testing.T) {
+func TestAdviceForRetainedDiskIsNeverRefused(t *testing.T) {
 	files, _ := filepath.Glob("testdata/*.txtar")
 	undoes := map[bool]int{}
 	for _, file := range files {
@@ -32,7 +32,7 @@ func TestAdviceForAKeptDiskIsNeverRefused(t *testing.T) {
 			continue
 		}
 
-		s := tell(t, txtar.Parse(text))
+		s := parseStory(t, txtar.Parse(text))
 		s.want.Operation = nil
 		for _, k := range assess.Of(s.want, s.seen, s.now).KeptDisks() {
 			ways := s.offers().ForKept(k)
@@ -51,7 +51,7 @@ func TestAdviceForAKeptDiskIsNeverRefused(t *testing.T) {
 	}
 }
 
-func TestNoUpdateIsOfferedDuringAPause(t *testing.T) {
+func TestUpdateIsNotOfferedDuringPause(t *testing.T) {
 	s := tellVolumes(t, volumeScene{folders: "{}"})
 	assess.Of(s.want, s.seen, s.now).Guest("worker").Look.Packages = &homelabv1.Packages{Known: fact.Yes(""), Manager: "apt", Updates: 1}
 	const patch = "v1.35.1+k3s1"

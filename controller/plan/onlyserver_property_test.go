@@ -15,9 +15,9 @@ import (
 // forbids a second cluster, a lost data disk, and the destruction of the only server without its snapshot.
 func TestAServerOfASmallClusterComesBackFromAnyInterruption(t *testing.T) {
 	t.Parallel()
-	check(t, worlds/10, func(t *rapid.T) {
+	checkProperty(t, worlds/10, func(t *rapid.T) {
 		w := &people{World: drawFleet(t), t: t}
-		if w.servers() > 2 {
+		if w.countServers() > 2 {
 			return
 		}
 
@@ -47,7 +47,7 @@ func TestAServerOfASmallClusterComesBackFromAnyInterruption(t *testing.T) {
 		if len(w.Violations) > 0 {
 			t.Fatalf("violations = %q, want none:\n%s", w.Violations, render(p))
 		}
-		if ill := w.ill(); ill != "" {
+		if ill := w.unhealthyGuests(); ill != "" {
 			t.Fatalf("want a healthy fleet, got:\n%s\n%s", ill, render(p))
 		}
 	})

@@ -127,12 +127,12 @@ func checkHostsOfMoves(t *rapid.T, p *homelabv1.Plan) {
 	}
 }
 
-func healing(w *assess.Desired) { w.HealOnly = true }
+func setHealOnly(w *assess.Desired) { w.HealOnly = true }
 
 // Heal does nothing that the Spec asks for, and nothing that --no-restart left for later.
 func TestHealPlansNothingForAHealthyFleet(t *testing.T) {
 	t.Parallel()
-	check(t, worlds/20, func(t *rapid.T) {
+	checkProperty(t, worlds/20, func(t *rapid.T) {
 		w := drawWritten(t)
 		for range rapid.IntRange(1, 4).Draw(t, "changes") {
 			w.edit()
@@ -141,7 +141,7 @@ func TestHealPlansNothingForAHealthyFleet(t *testing.T) {
 			w.Apply(anyOrder(t, w.World, w.PlanWith(func(want *assess.Desired) { want.NoRestart = true })), well)
 			w.Watch(time.Hour)
 		}
-		if p := w.PlanWith(healing); len(p.GetSteps()) > 0 && w.ill() == "" {
+		if p := w.PlanWith(setHealOnly); len(p.GetSteps()) > 0 && w.unhealthyGuests() == "" {
 			t.Fatalf("%s\nheal plans:\n%s", strings.Join(w.story, "\n"), render(p))
 		}
 	})
@@ -150,7 +150,7 @@ func TestHealPlansNothingForAHealthyFleet(t *testing.T) {
 // With one guest down and a Spec that asks for anything else, heal touches that guest alone, where it is.
 func TestHealRepairsOnlyWhatIsUnhealthy(t *testing.T) {
 	t.Parallel()
-	check(t, worlds/20, func(t *rapid.T) {
+	checkProperty(t, worlds/20, func(t *rapid.T) {
 		w := drawWritten(t)
 		for range rapid.IntRange(1, 4).Draw(t, "changes") {
 			w.edit()
@@ -159,7 +159,7 @@ func TestHealRepairsOnlyWhatIsUnhealthy(t *testing.T) {
 		home := w.HostOf(w.vm(down))
 		w.vm(down).ShutDown()
 
-		p := w.PlanWith(healing)
+		p := w.PlanWith(setHealOnly)
 		for _, s := range p.GetSteps() {
 			touchesOther := s.GetGuest() != down && s.GetGuest() != "" && !strings.HasPrefix(s.GetReason(), "wait for the node")
 			if touchesOther || changesSettings(w.World, p, s) {

@@ -71,9 +71,9 @@ func TestTemplateIsCopiedOnlyIfUniqueAndCompatible(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := tell(t, txtar.Parse(fmt.Appendf(nil, fromTemplate, c.keys, c.pve1, c.pve2))).plan()
+			p := parseStory(t, txtar.Parse(fmt.Appendf(nil, fromTemplate, c.keys, c.pve1, c.pve2))).plan()
 			copies := strings.Contains(c.want, "copies")
-			expect.Contains(t, prose(p), c.want)
+			expect.Contains(t, renderProse(p), c.want)
 			expect.Equal(t, "has steps", len(p.GetSteps()) > 0, copies)
 		})
 	}

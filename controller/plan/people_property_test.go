@@ -22,9 +22,9 @@ type people struct {
 	t *rapid.T
 }
 
-// act is one thing that happens: somebody edits the Spec, deletes a guest, or stops
+// doRandomEvent is one thing that happens: somebody edits the Spec, deletes a guest, or stops
 // or pauses a VM on Proxmox's web page, all power fails for a while, or a newer image is rolled out.
-func (w *people) act() string {
+func (w *people) doRandomEvent() string {
 	names := w.Spec.GuestNames()
 	pick := func(from []string) string { return rapid.SampledFrom(from).Draw(w.t, "guest") }
 	gone := slices.Sorted(maps.Keys(w.Dropped))
@@ -32,7 +32,7 @@ func (w *people) act() string {
 	switch kind := rapid.IntRange(0, 7).Draw(w.t, "what"); {
 	case kind == 0 && len(names) > 1:
 		name := pick(names)
-		if w.Spec.Guests[name].IsServer() && w.servers() == 1 {
+		if w.Spec.Guests[name].IsServer() && w.countServers() == 1 {
 			return "nothing happens" // without any nobody could be asked about the cluster
 		}
 		w.Dropped[name] = w.Spec.Guests[name]
@@ -58,7 +58,7 @@ func (w *people) act() string {
 			return vm.Guest + " is paused"
 		}
 	case kind == 6:
-		w.outage()
+		w.cutPower()
 		return "the power failed and came back"
 	case kind == 7:
 		w.Spec.Images["noble"].SHA256 = rapid.StringMatching("[0-9a-f]{64}").Draw(w.t, "image")
@@ -68,8 +68,8 @@ func (w *people) act() string {
 	return "nothing happens"
 }
 
-// servers counts the servers that the Spec names and wants to run.
-func (w *people) servers() int {
+// countServers counts the servers that the Spec names and wants to run.
+func (w *people) countServers() int {
 	n := 0
 	for _, g := range w.Spec.Guests {
 		if g.IsServer() && g.IsK3sNode() {
@@ -90,27 +90,27 @@ func (w *people) vm(guest string) *plantest.VM {
 	return nil
 }
 
-// outage cuts all power and boots the hosts in any order. People run apply at times
+// cutPower cuts all power and boots the hosts in any order. People run apply at times
 // while some are still off.
-func (w *people) outage() {
+func (w *people) cutPower() {
 	w.CutPower()
-	w.later()
+	w.advanceTime()
 	hosts := rapid.Permutation(w.Spec.HostNames()).Draw(w.t, "order")
 	for _, name := range hosts {
 		w.PowerOn(name)
-		w.later()
+		w.advanceTime()
 		if rapid.IntRange(0, 2).Draw(w.t, "apply meanwhile") == 0 {
 			w.Apply(w.Plan(), well)
 		}
 	}
 }
 
-func (w *people) later() {
+func (w *people) advanceTime() {
 	w.Now = w.Now.Add(rapid.SampledFrom([]time.Duration{30 * time.Second, 3 * time.Minute, time.Hour}).Draw(w.t, "later"))
 }
 
-// ill are the guests of the Spec that are not as they should be.
-func (w *people) ill() string {
+// unhealthyGuests are the guests of the Spec that are not as they should be.
+func (w *people) unhealthyGuests() string {
 	var b strings.Builder
 	for _, g := range assess.Of(w.Desired(), w.Observed(), w.Now).Guests {
 		if c := g.Condition; c.Health != assess.Healthy && c.Health != assess.Standby {
@@ -126,7 +126,7 @@ func (w *people) ill() string {
 // one apply brings everything back.
 func TestOneApplyBringsEverythingBackAfterAPowerCut(t *testing.T) {
 	t.Parallel()
-	check(t, worlds/5, func(t *rapid.T) {
+	checkProperty(t, worlds/5, func(t *rapid.T) {
 		w := &people{World: drawFleet(t), t: t}
 		for _, name := range w.Spec.GuestNames() {
 			g := w.Spec.Guests[name]
@@ -141,13 +141,13 @@ func TestOneApplyBringsEverythingBackAfterAPowerCut(t *testing.T) {
 
 		var story []string
 		for range rapid.IntRange(0, 5).Draw(t, "events") {
-			story = append(story, w.act())
+			story = append(story, w.doRandomEvent())
 			if rapid.Bool().Draw(t, "apply") {
 				w.Apply(anyOrder(t, w.World, w.Plan()), well)
 				w.Plan() // a run ends with a check, which counts the guests that it has repaired
 				story = append(story, "apply")
 			}
-			w.later()
+			w.advanceTime()
 			w.check(t, story)
 		}
 
@@ -164,21 +164,21 @@ func TestOneApplyBringsEverythingBackAfterAPowerCut(t *testing.T) {
 			}
 		}
 		w.Apply(w.Plan(), well)
-		if why := w.ill(); why != "" {
+		if why := w.unhealthyGuests(); why != "" {
 			t.Fatalf("%s\nit never gets well:\n%s\n%s", strings.Join(story, "\n"), why, render(w.Plan()))
 		}
 
 		w.CutPower()
-		w.later()
+		w.advanceTime()
 		for _, name := range rapid.Permutation(w.Spec.HostNames()).Draw(t, "order") {
 			w.PowerOn(name)
 		}
-		w.later()
+		w.advanceTime()
 
 		p := w.Plan()
 		w.Apply(p, well)
 		w.check(t, append(story, "the power fails"))
-		if why := w.ill(); why != "" {
+		if why := w.unhealthyGuests(); why != "" {
 			t.Fatalf("%s\nafter the power cut one apply leaves:\n%s\nits plan was:\n%s\nnow it is:\n%s", strings.Join(story, "\n"), why, render(p), render(w.Plan()))
 		}
 	})

@@ -30,7 +30,7 @@ import (
 
 // Make returns the plan. It changes none of its arguments. The steps are in an order in which they can run.
 func Make(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
-	p := unsigned(want, seen, now)
+	p := planWithoutDigest(want, seen, now)
 	p.Preliminary = want.Operation.IsPreliminary()
 	if want.SpecDigest == "" {
 		want.SpecDigest = SpecDigest(want.Spec)
@@ -39,8 +39,8 @@ func Make(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.P
 	return p
 }
 
-// unsigned returns the plan without its digest.
-func unsigned(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
+// planWithoutDigest returns the plan without its digest.
+func planWithoutDigest(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
 	state := assess.Of(want, seen, now)
 	return build(state, decide.All(state))
 }
@@ -55,7 +55,7 @@ func build(state *assess.State, decided decide.Result) *homelabv1.Plan {
 	}
 
 	p := &homelabv1.Plan{
-		Steps: all, Decisions: sumUp(decided.Decisions, all), Notes: sortNotes(decided.Notes),
+		Steps: all, Decisions: summarizeDecisions(decided.Decisions, all), Notes: sortNotes(decided.Notes),
 		Drain: decided.Drain, ForgetsCluster: decided.ForgetsCluster, ByName: decided.ByName,
 	}
 	if op := state.Desired.Operation; op != nil && op.Maintenance != nil {

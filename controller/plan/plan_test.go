@@ -46,7 +46,7 @@ func TestOneApplyMakesTheClusterAndTheSecondDoesNothing(t *testing.T) {
 	expect.Equal(t, "created guests", n.Create, 3)
 	expect.Equal(t, "guests with steps", n.Guests, 3)
 	expect.Equal(t, "steps", n.Steps, 15)
-	expect.Equal(t, "partial", n.partial(), false)
+	expect.Equal(t, "partial", n.isPartial(), false)
 
 	mustApply(t, w, first)
 	if c := summarise(w.Plan()); c != (count{Unchanged: 3}) {
@@ -225,7 +225,7 @@ func TestMakeDoesNotModifyItsArguments(t *testing.T) {
 	}
 }
 
-func TestMembersAreKnownByNameOrAddress(t *testing.T) {
+func TestNodesAreIdentifiedByNameOrAddress(t *testing.T) {
 	look := &homelabv1.K3SLook{Etcd: &homelabv1.EtcdView{Known: plantest.Yes(), Members: []*homelabv1.EtcdMember{
 		{Id: "1", Name: "k3s-1-0a1b2c3d"},
 		{Id: "2", Name: "k3s-1-gpu-0a1b2c3d"},

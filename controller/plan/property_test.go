@@ -28,10 +28,10 @@ import (
 // worlds is how many random worlds a rule is held against.
 const worlds = 4000
 
-// check runs a property over n random worlds, over fewer under the race
+// checkProperty runs a property over n random worlds, over fewer under the race
 // detector, which finds nothing in what starts no goroutine: make test runs all
 // without it too. Over as many as -rapid.checks says when it is given.
-func check(t *testing.T, n int, property func(*rapid.T)) {
+func checkProperty(t *testing.T, n int, property func(*rapid.T)) {
 	t.Helper()
 	checksFlag.Lock()
 	release := sync.OnceFunc(checksFlag.Unlock)
@@ -128,13 +128,13 @@ func drawWorld(t *rapid.T, accidents bool) *plantest.World {
 	}
 	for range rapid.IntRange(0, 3).Draw(t, "past") {
 		if accidents {
-			accident(t, w)
+			injectAccident(t, w)
 		}
 		apply(t, w, rapid.IntRange(0, 2).Draw(t, "luck"))
 	}
 	if accidents {
 		for range rapid.IntRange(0, 3).Draw(t, "accidents") {
-			accident(t, w)
+			injectAccident(t, w)
 		}
 	}
 	return w
@@ -152,7 +152,7 @@ func apply(t *rapid.T, w *plantest.World, luck int) bool {
 	})
 }
 
-func accident(t *rapid.T, w *plantest.World) {
+func injectAccident(t *rapid.T, w *plantest.World) {
 	names := w.Spec.HostNames()
 	h := w.Hosts[rapid.SampledFrom(names).Draw(t, "host")]
 	var vm *plantest.VM
@@ -236,7 +236,7 @@ func accident(t *rapid.T, w *plantest.World) {
 // must not; whatever fails in between, whoever is unreachable, whatever is forgotten.
 func TestNoPlanEverDoesWhatMustNeverHappen(t *testing.T) {
 	t.Parallel()
-	check(t, worlds, func(t *rapid.T) {
+	checkProperty(t, worlds, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		apply(t, w, 1)
 		mustNotViolate(t, w)
@@ -245,7 +245,7 @@ func TestNoPlanEverDoesWhatMustNeverHappen(t *testing.T) {
 
 // Every plan can be carried out as it is, and says something of every guest.
 func TestPlansAreWellFormed(t *testing.T) {
-	check(t, worlds/5, func(t *rapid.T) {
+	checkProperty(t, worlds/5, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		p := w.Plan()
 
@@ -312,13 +312,13 @@ func TestPlansAreWellFormed(t *testing.T) {
 // Rule 1: to know less never means to do more.
 func TestUnknownNeverAddsAStep(t *testing.T) {
 	t.Parallel()
-	check(t, worlds, func(t *rapid.T) {
+	checkProperty(t, worlds, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		seen := w.Observed()
 		w.History = assess.Of(w.Desired(), seen, w.Now).Track()
-		base := allowedDeeds(plan.Make(w.Desired(), seen, w.Now))
-		what := forget(t, w, seen)
-		for id := range deeds(plan.Make(w.Desired(), seen, w.Now)) {
+		base := allowedChangingSteps(plan.Make(w.Desired(), seen, w.Now))
+		what := makeOneUnknown(t, w, seen)
+		for id := range changingSteps(plan.Make(w.Desired(), seen, w.Now)) {
 			if !base[id] {
 				t.Fatalf("without knowing %s, step %s is added to %v\n%s\n---\n%s", what, id, base, render(plan.Make(w.Desired(), w.Observed(), w.Now)), render(plan.Make(w.Desired(), seen, w.Now)))
 			}
@@ -326,12 +326,12 @@ func TestUnknownNeverAddsAStep(t *testing.T) {
 	})
 }
 
-// deeds are the steps that change something, by what they do to whom. Waiting,
+// changingSteps are the steps that change something, by what they do to whom. Waiting,
 // saving and the Spec's own checks do not; whether a server starts or joins the
 // cluster is one deed, and through whom another one leaves it makes none. That a VM is
 // resumed is no more than that it is started, which a recreation ends with. A server
 // without which its cluster cannot answer is started all the same: the reason is that the cluster does not respond.
-func deeds(p *homelabv1.Plan) map[string]bool {
+func changingSteps(p *homelabv1.Plan) map[string]bool {
 	ids := map[string]bool{}
 	for _, s := range p.GetSteps() {
 		switch s.GetAction() {
@@ -354,9 +354,9 @@ func deeds(p *homelabv1.Plan) map[string]bool {
 	return ids
 }
 
-// allowedDeeds are the deeds of a plan that knows everything, with all its starts.
-func allowedDeeds(p *homelabv1.Plan) map[string]bool {
-	ids := deeds(p)
+// allowedChangingSteps are the deeds of a plan that knows everything, with all its starts.
+func allowedChangingSteps(p *homelabv1.Plan) map[string]bool {
+	ids := changingSteps(p)
 	for _, s := range p.GetSteps() {
 		if a := s.GetAction(); a == homelabv1.Action_ACTION_START || a == homelabv1.Action_ACTION_RESUME {
 			ids["start/"+s.GetHost()+"/"+s.GetGuest()] = true
@@ -365,8 +365,8 @@ func allowedDeeds(p *homelabv1.Plan) map[string]bool {
 	return ids
 }
 
-// forget makes one thing unknown: a host, a VM's power, a probe result or any Fact.
-func forget(t *rapid.T, w *plantest.World, seen assess.Observed) string {
+// makeOneUnknown makes one thing unknown: a host, a VM's power, a probe result or any Fact.
+func makeOneUnknown(t *rapid.T, w *plantest.World, seen assess.Observed) string {
 	name := rapid.SampledFrom(w.Spec.HostNames()).Draw(t, "forget")
 	h := seen.Hosts[name]
 	if h.Observation == nil {
@@ -380,12 +380,12 @@ func forget(t *rapid.T, w *plantest.World, seen assess.Observed) string {
 	h.Observation = proto.Clone(h.Observation).(*homelabv1.Observation)
 	var facts []*homelabv1.Fact
 	var where []string
-	collect(h.Observation.ProtoReflect(), name, &facts, &where)
+	collectFacts(h.Observation.ProtoReflect(), name, &facts, &where)
 	looked := map[string]*homelabv1.GuestLook{}
 	for _, g := range w.Spec.GuestNames() {
 		if l := h.Looked[g]; l != nil {
 			looked[g] = proto.Clone(l).(*homelabv1.GuestLook)
-			collect(looked[g].ProtoReflect(), g, &facts, &where)
+			collectFacts(looked[g].ProtoReflect(), g, &facts, &where)
 		}
 	}
 	h.Looked = looked
@@ -415,8 +415,8 @@ func forget(t *rapid.T, w *plantest.World, seen assess.Observed) string {
 	return "nothing"
 }
 
-// collect gathers every Fact of a message.
-func collect(m protoreflect.Message, path string, facts *[]*homelabv1.Fact, where *[]string) {
+// collectFacts gathers every Fact of a message.
+func collectFacts(m protoreflect.Message, path string, facts *[]*homelabv1.Fact, where *[]string) {
 	if f, ok := m.Interface().(*homelabv1.Fact); ok {
 		*facts = append(*facts, f)
 		*where = append(*where, path)
@@ -431,18 +431,18 @@ func collect(m protoreflect.Message, path string, facts *[]*homelabv1.Fact, wher
 		path := path + "." + string(fd.Name())
 		if fd.IsList() {
 			for j := range m.Get(fd).List().Len() {
-				collect(m.Get(fd).List().Get(j).Message(), fmt.Sprintf("%s[%d]", path, j), facts, where)
+				collectFacts(m.Get(fd).List().Get(j).Message(), fmt.Sprintf("%s[%d]", path, j), facts, where)
 			}
 			continue
 		}
-		collect(m.Get(fd).Message(), path, facts, where)
+		collectFacts(m.Get(fd).Message(), path, facts, where)
 	}
 }
 
 // The same input gives the same plan, in whatever order it comes.
 func TestPlanIgnoresTheOrderOfObservations(t *testing.T) {
 	t.Parallel()
-	check(t, worlds/5, func(t *rapid.T) {
+	checkProperty(t, worlds/5, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		seen := w.Observed()
 		want := w.Desired()
@@ -487,7 +487,7 @@ func stepIDs(p *homelabv1.Plan) []string {
 // killed on the way is made good by the next ones.
 func TestACarriedOutPlanLeavesAnEmptyPlan(t *testing.T) {
 	t.Parallel()
-	check(t, worlds, func(t *rapid.T) {
+	checkProperty(t, worlds, func(t *rapid.T) {
 		w := drawWorld(t, false)
 		rounds := 1
 		if len(w.Memory) > 0 {
@@ -510,9 +510,9 @@ func TestACarriedOutPlanLeavesAnEmptyPlan(t *testing.T) {
 }
 
 // The digest changes with what is done and with the Spec, and with nothing else.
-func TestTheDigestIgnoresTimesAndReasons(t *testing.T) {
+func TestDigestIgnoresTimesAndReasons(t *testing.T) {
 	t.Parallel()
-	check(t, worlds/5, func(t *rapid.T) {
+	checkProperty(t, worlds/5, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		a := w.Plan()
 		w.Now = w.Now.Add(90 * time.Second)

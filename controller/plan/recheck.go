@@ -15,7 +15,7 @@ import (
 // Allowed says whether a step that takes something away may be carried out now: yes, no or unknown. The controller asks
 // with a fresh observation just before it sends the step.
 func Allowed(want assess.Desired, seen assess.Observed, s *homelabv1.Step, now time.Time) *homelabv1.Fact {
-	return answer(recheck(want, seen, s, now))
+	return reasonToFact(recheck(want, seen, s, now))
 }
 
 // AllowedAgain is Allowed for a step that was sent before and did not end. A busy VM does not block it, because the
@@ -26,7 +26,7 @@ func AllowedAgain(want assess.Desired, seen assess.Observed, s *homelabv1.Step, 
 		return fact.Yes("")
 	}
 	if reason := recheck(want, seen, s, now); reason.Kind != homelabv1.NoteKind_NOTE_KIND_BUSY {
-		return answer(reason)
+		return reasonToFact(reason)
 	}
 	return fact.Yes("")
 }
@@ -38,9 +38,9 @@ func recheck(want assess.Desired, seen assess.Observed, s *homelabv1.Step, now t
 	return decide.Recheck(assess.Of(want, seen, now), s)
 }
 
-// answer returns yes for the zero Reason, unknown for one that lasts while information is missing, and else no. A fact has
+// reasonToFact returns yes for the zero Reason, unknown for one that lasts while information is missing, and else no. A fact has
 // no fixes; the next plan shows them.
-func answer(reason blocker.Reason) *homelabv1.Fact {
+func reasonToFact(reason blocker.Reason) *homelabv1.Fact {
 	why := reason.Worded().Fact()
 	switch {
 	case !reason.Blocks():
@@ -53,7 +53,7 @@ func answer(reason blocker.Reason) *homelabv1.Fact {
 
 // KeepsQuorum says whether the cluster keeps its quorum while a guest is off, by the observation alone.
 func KeepsQuorum(st *assess.State, guest string) *homelabv1.Fact {
-	return answer(decide.RecheckQuorum(st, guest))
+	return reasonToFact(decide.RecheckQuorum(st, guest))
 }
 
 // InitBlocked says why no cluster may be created now, or returns "". The controller asks just before it sends an init
@@ -65,7 +65,7 @@ func InitBlocked(want assess.Desired, seen assess.Observed, created map[string]b
 // LosesAsPlanned says whether a guest's VM holds no more than the list in its destroy step. The controller asks
 // before each step that interrupts the guest. moved are the slots of the disks that go to the placeholder VM.
 func LosesAsPlanned(want assess.Desired, seen assess.Observed, destroy *homelabv1.Step, moved []string, now time.Time) *homelabv1.Fact {
-	return answer(decide.RecheckLoss(assess.Of(want, seen, now), destroy, moved))
+	return reasonToFact(decide.RecheckLoss(assess.Of(want, seen, now), destroy, moved))
 }
 
 // AllowedInWindow says whether the controller may begin a guest's update by itself now. With the empty name, only a cordon counts.
@@ -74,5 +74,5 @@ func AllowedInWindow(want assess.Desired, seen assess.Observed, guest string, no
 	if g := st.Guest(guest); g != nil && st.InCluster(g) && !fact.IsYes(st.Cluster.API) {
 		return fact.Unknown("the k3s API does not respond" + blocker.Because(st.Cluster.API))
 	}
-	return answer(decide.CordonedByOthers(st).As(blocker.Refused))
+	return reasonToFact(decide.CordonedByOthers(st).As(blocker.Refused))
 }

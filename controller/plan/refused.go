@@ -17,7 +17,7 @@ import (
 // guest alone, or that does less than the last Spec would do now. A Spec with a guest that is still to be adopted is
 // accepted too, because the adoption needs it.
 func RefusesSpec(p *homelabv1.Plan, want assess.Desired, seen assess.Observed, now time.Time) bool {
-	refused := refusals(p)
+	refused := refusedGuests(p)
 	last := want.Last
 	onlyRefuses := len(p.GetSteps()) == 0 && len(refused) > 0
 	if last == nil || !onlyRefuses || !slices.Equal(last.Protect, want.Spec.Protect) || last.Heal != want.Spec.Heal {
@@ -28,7 +28,7 @@ func RefusesSpec(p *homelabv1.Plan, want assess.Desired, seen assess.Observed, n
 	want.Spec = last
 	want.SpecDigest = ""
 	before := Make(want, seen, now)
-	refusedBefore := refusals(before)
+	refusedBefore := refusedGuests(before)
 
 	return len(before.GetSteps()) == 0 && slices.ContainsFunc(refused, func(name string) bool {
 		if st.Spec.Guests[name] != nil {
@@ -45,8 +45,8 @@ func RefusesSpec(p *homelabv1.Plan, want assess.Desired, seen assess.Observed, n
 // RefusedVersion returns why a node cannot go to the Spec's version of k3s.
 func RefusedVersion(st *assess.State) blocker.Reason { return decide.RefusedVersion(st) }
 
-// refusals returns the guests for which a plan refuses something. The empty name stands for the cluster and the hosts.
-func refusals(p *homelabv1.Plan) (guests []string) {
+// refusedGuests returns the guests for which a plan refuses something. The empty name stands for the cluster and the hosts.
+func refusedGuests(p *homelabv1.Plan) (guests []string) {
 	for _, n := range p.GetNotes() {
 		if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_REFUSED {
 			guests = append(guests, n.GetGuest())

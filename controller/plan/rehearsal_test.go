@@ -18,7 +18,7 @@ func readStory(t *testing.T, name string) *story {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return tell(t, archive)
+	return parseStory(t, archive)
 }
 
 func TestRehearsalDoesNotWaitForAHostThatHasJustBooted(t *testing.T) {

@@ -19,24 +19,24 @@ import (
 // For returns the fixes for a problem, the best first. It returns none if no command that runs a plan would help.
 func (a *Adviser) For(p problem.Problem) []remediation.Way {
 	if p.Kind == problem.VolumeMissing {
-		return a.forVolume(p)
+		return a.fixesForVolume(p)
 	}
 	switch p.Subject.Type {
 	case problem.Guest:
 		if g := a.st.Guest(p.Subject.Name); g != nil && g.Host != nil && g.Host.Obs != nil {
-			return a.orOthersFirst(g, a.search(g, a.forGuest(p.Kind, g)...))
+			return a.fixesWithPrerequisites(g, a.bestFixes(g, a.fixesForGuest(p.Kind, g)...))
 		}
 		return nil
 	case problem.Host, problem.Storage:
-		return a.forHost(p.Kind, p.Subject.Host)
+		return a.fixesForHost(p.Kind, p.Subject.Host)
 	default:
-		return a.forCluster(p.Kind)
+		return a.fixesForCluster(p.Kind)
 	}
 }
 
-// orOthersFirst returns the fixes for a guest. If none helps now, or only a restore, it puts the repair of another node before those fixes:
+// fixesWithPrerequisites returns the fixes for a guest. If none helps now, or only a restore, it puts the repair of another node before those fixes:
 // the quorum and the safety limit depend on the others.
-func (a *Adviser) orOthersFirst(g *assess.Guest, ways []remediation.Way) []remediation.Way {
+func (a *Adviser) fixesWithPrerequisites(g *assess.Guest, ways []remediation.Way) []remediation.Way {
 	if len(ways) == 0 || g.Condition.Health != assess.Unhealthy {
 		return ways
 	}
@@ -49,7 +49,7 @@ func (a *Adviser) orOthersFirst(g *assess.Guest, ways []remediation.Way) []remed
 		if other == g || other.Condition.Health != assess.Unhealthy || other.VM == nil {
 			continue
 		}
-		theirs := a.search(other, a.repairs(other)...)
+		theirs := a.bestFixes(other, a.repairFixes(other)...)
 		helpsMore := func(w remediation.Way) bool { return slices.Contains(w.Names(), other.Name) && rankOf(w, other) < own }
 		if i := slices.IndexFunc(theirs, helpsMore); i >= 0 {
 			first := theirs[i]
@@ -60,12 +60,12 @@ func (a *Adviser) orOthersFirst(g *assess.Guest, ways []remediation.Way) []remed
 	return ways
 }
 
-// forGuest returns the commands that may end a problem of a guest.
-func (a *Adviser) forGuest(kind problem.Kind, g *assess.Guest) []remediation.Way {
+// fixesForGuest returns the commands that may end a problem of a guest.
+func (a *Adviser) fixesForGuest(kind problem.Kind, g *assess.Guest) []remediation.Way {
 	apply := func(purpose string) []remediation.Way { return []remediation.Way{remediation.Apply.To(purpose)} }
 	switch kind {
 	case problem.GuestStopped, problem.GuestPaused, problem.GuestHangs, problem.K3sDown:
-		return a.repairs(g)
+		return a.repairFixes(g)
 	case problem.GuestStarting:
 		return apply("to wait for the boot")
 	case problem.GuestAbsent:
@@ -112,8 +112,8 @@ func joinPurpose(st *assess.State, g *assess.Guest) string {
 	return "to repair it"
 }
 
-// repairs returns the commands for a guest that is off or does not work, the mildest first.
-func (a *Adviser) repairs(g *assess.Guest) (ways []remediation.Way) {
+// repairFixes returns the commands for a guest that is off or does not work, the mildest first.
+func (a *Adviser) repairFixes(g *assess.Guest) (ways []remediation.Way) {
 	wake := decide.ToWake("to restart it", g)
 	recreate := remediation.Recreate.To("to recreate it", g.Name)
 
@@ -147,29 +147,29 @@ func (a *Adviser) repairs(g *assess.Guest) (ways []remediation.Way) {
 }
 
 func (a *Adviser) applyRecreates(g *assess.Guest) bool {
-	p, _ := a.plan(remediation.Apply.To(""))
+	p, _ := a.planFirstStep(remediation.Apply.To(""))
 	return slices.ContainsFunc(p.GetDecisions(), func(d *homelabv1.Decision) bool {
 		return d.GetGuest() == g.Name && d.GetKind() == homelabv1.DecisionKind_DECISION_KIND_RECREATE
 	})
 }
 
-func (a *Adviser) forHost(kind problem.Kind, host string) []remediation.Way {
+func (a *Adviser) fixesForHost(kind problem.Kind, host string) []remediation.Way {
 	if a.st.Fleet.Hosts[host] == nil {
 		return nil
 	}
 
 	switch kind {
 	case problem.HostDrained:
-		return a.search(nil, remediation.Undrain.To("to start its guests", host))
+		return a.bestFixes(nil, remediation.Undrain.To("to start its guests", host))
 	case problem.HostBack:
 		const purpose = "to start its guests, and uncordon their nodes"
-		if apply := remediation.Apply.To(purpose); len(a.st.Desired.Others) == 0 && a.accepts(apply) { // it starts the guests of only one Spec
+		if apply := remediation.Apply.To(purpose); len(a.st.Desired.Others) == 0 && a.acceptsFix(apply) { // it starts the guests of only one Spec
 			return []remediation.Way{apply}
 		}
-		return a.search(nil, remediation.Undrain.To(purpose, host))
+		return a.bestFixes(nil, remediation.Undrain.To(purpose, host))
 	case problem.RootFull, problem.StorageFull, problem.StorageFilling:
 		prune := remediation.PruneImages.To("to remove images that no guest needs")
-		if p, _ := a.plan(prune); slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return s.GetHost() == host }) {
+		if p, _ := a.planFirstStep(prune); slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return s.GetHost() == host }) {
 			return []remediation.Way{prune}
 		}
 	default:
@@ -177,17 +177,17 @@ func (a *Adviser) forHost(kind problem.Kind, host string) []remediation.Way {
 	return nil
 }
 
-func (a *Adviser) accepts(w remediation.Way) bool {
-	_, accepted := a.try(w, nil)
+func (a *Adviser) acceptsFix(w remediation.Way) bool {
+	_, accepted := a.tryFix(w, nil)
 	return accepted
 }
 
-func (a *Adviser) forCluster(kind problem.Kind) []remediation.Way {
+func (a *Adviser) fixesForCluster(kind problem.Kind) []remediation.Way {
 	st := a.st
 	c := a.st.Cluster
 	outage := slices.Contains([]problem.Kind{problem.ClusterDown, problem.ClusterSilent, problem.RestoreUnfinished}, kind)
 	if g := st.InRecreation; outage && g != nil && st.AwaitsRestore(g) {
-		return a.toEndRecreation(g)
+		return a.fixesForRecreation(g)
 	}
 	if st.Desired.GivenUpFor != "" && (outage || kind == problem.ClusterLost) {
 		kind = problem.RestoreUnfinished
@@ -195,15 +195,15 @@ func (a *Adviser) forCluster(kind problem.Kind) []remediation.Way {
 
 	switch kind {
 	case problem.ClusterDown, problem.ClusterSilent, problem.ClusterUnknown:
-		return a.forOutage()
+		return a.fixesForOutage()
 	case problem.ClusterLost:
-		return a.search(nil, remediation.RestoreSome("to restore the cluster"), remediation.NewCluster.To("to start a new, empty cluster"))
+		return a.bestFixes(nil, remediation.RestoreSome("to restore the cluster"), remediation.NewCluster.To("to start a new, empty cluster"))
 	case problem.ClusterSplit:
-		return a.search(nil, c.WaysFromSplit()...)
+		return a.bestFixes(nil, c.WaysFromSplit()...)
 	case problem.QuorumAtRisk:
 		for _, g := range st.Quorum.Voters {
 			if g.Want.Standby() && g.Off() {
-				return a.search(nil, remediation.Remove.To("to remove it from the cluster", g.Name))
+				return a.bestFixes(nil, remediation.Remove.To("to remove it from the cluster", g.Name))
 			}
 		}
 	case problem.EtcdFull, problem.EtcdFilling:
@@ -212,42 +212,42 @@ func (a *Adviser) forCluster(kind problem.Kind) []remediation.Way {
 		if quota := c.Space.GetQuotaBytes(); k3s.NearQuota(c.Space.GetUsedBytes(), quota) {
 			ways = append(ways, remediation.Edit("k3s.config."+k3s.EtcdArg, "", "if that frees too little, write "+k3s.DoubledQuota(quota)+" in the Spec").Then(remediation.Apply))
 		}
-		return a.search(nil, ways...)
+		return a.bestFixes(nil, ways...)
 	case problem.VIPSilent: // a restart of the node that has the virtual IP makes kube-vip elect another node
 		if records.IsVIPPending(st.Spec, st.Desired.Guests) {
 			return []remediation.Way{remediation.Plan.To("to see why kube-vip is not deployed for the virtual IP yet")}
 		}
 		if len(st.Quorum.Voters) > 0 {
-			return a.search(nil, remediation.Restart.To("to make kube-vip announce the virtual IP again", cmp.Or(c.VIPHolder, st.Quorum.Voters[0].Name)))
+			return a.bestFixes(nil, remediation.Restart.To("to make kube-vip announce the virtual IP again", cmp.Or(c.VIPHolder, st.Quorum.Voters[0].Name)))
 		}
 	case problem.RestoreUnfinished:
 		return []remediation.Way{remediation.Restore.To("to continue the restore", st.UnfinishedRestore())}
 	case problem.SnapshotOverdue:
-		return a.search(nil, remediation.Snapshot.To("to take one now"))
+		return a.bestFixes(nil, remediation.Snapshot.To("to take one now"))
 	case problem.NoCNI:
 		return []remediation.Way{assess.AddCNI}
 	case problem.ImagesOutdated:
-		return a.search(nil, remediation.Renew.To("to recreate the outdated guests"))
+		return a.bestFixes(nil, remediation.Renew.To("to recreate the outdated guests"))
 	default:
 	}
 	return nil
 }
 
-// toEndRecreation returns the fixes that finish or undo the recreation of the only server, while the cluster's data are only in a snapshot.
-func (a *Adviser) toEndRecreation(g *assess.Guest) []remediation.Way {
+// fixesForRecreation returns the fixes that finish or undo the recreation of the only server, while the cluster's data are only in a snapshot.
+func (a *Adviser) fixesForRecreation(g *assess.Guest) []remediation.Way {
 	ways := []remediation.Way{remediation.Apply.To("to finish the recreation of " + g.Name)}
 	if g.Condition.Signal == assess.SignalCloudInit {
 		ways[0] = remediation.Manual("correct the cloudInit of "+g.Name).Then(remediation.Apply).Then(remediation.Recreate, g.Name)
 	}
-	if undo := remediation.Undo.To("to roll back to the old disk", g.Name); a.accepts(undo) {
+	if undo := remediation.Undo.To("to roll back to the old disk", g.Name); a.acceptsFix(undo) {
 		ways = append(ways, undo)
 	}
 	return ways
 }
 
-// forOutage returns the fix that brings back the voters: those that are off together, and others one by one. It returns none if
+// fixesForOutage returns the fix that brings back the voters: those that are off together, and others one by one. It returns none if
 // the cause is outside the guests.
-func (a *Adviser) forOutage() []remediation.Way {
+func (a *Adviser) fixesForOutage() []remediation.Way {
 	if apart := a.st.Quorum.Apart; apart.Blocks() {
 		return apart.Ways()
 	}
@@ -260,14 +260,14 @@ func (a *Adviser) forOutage() []remediation.Way {
 		var ways []remediation.Way
 		switch {
 		case g.Condition.Health == assess.Unhealthy:
-			ways = a.search(g, a.repairs(g)...)
-		case (g.Off() || g.K3sDead()) && a.accepts(wake):
+			ways = a.bestFixes(g, a.repairFixes(g)...)
+		case (g.Off() || g.K3sDead()) && a.acceptsFix(wake):
 			ways = []remediation.Way{wake}
 		}
 
 		switch {
 		case len(ways) == 0 || rankOf(ways[0], g) >= onlyShows:
-			hopeless = hopeless || (len(ways) > 0 && tried(wake, g))
+			hopeless = hopeless || (len(ways) > 0 && repeatsFailedStart(wake, g))
 		case ways[0].Line() == wake.Line() && wake.Command == remediation.Start:
 			off = append(off, g.Name)
 		default:
@@ -279,7 +279,7 @@ func (a *Adviser) forOutage() []remediation.Way {
 	logs := remediation.K3sLogs.To("to see why")
 	startAll := remediation.Start.To("to start all guests in order", "--all")
 	switch {
-	case len(off) > 0 && len(off) < len(a.st.Guests) && allResting(a.st) && a.accepts(startAll):
+	case len(off) > 0 && len(off) < len(a.st.Guests) && areAllStoppedOnPurpose(a.st) && a.acceptsFix(startAll):
 		return []remediation.Way{startAll}
 	case len(off) > 0:
 		return []remediation.Way{remediation.Start.To("to start the servers", off...)}
@@ -291,8 +291,8 @@ func (a *Adviser) forOutage() []remediation.Way {
 	return nil
 }
 
-// allResting reports whether all guests were stopped on purpose.
-func allResting(st *assess.State) bool {
+// areAllStoppedOnPurpose reports whether all guests were stopped on purpose.
+func areAllStoppedOnPurpose(st *assess.State) bool {
 	return !slices.ContainsFunc(st.Guests, func(g *assess.Guest) bool {
 		rests := g.Situation == assess.Stopped && g.Record.Lifecycle().Stop.IsRecorded()
 		return !rests && !g.Want.Standby() && g.HostInService()
@@ -303,13 +303,13 @@ func allResting(st *assess.State) bool {
 func possibleVoters(st *assess.State) []*assess.Guest {
 	all := slices.Clone(st.Quorum.Voters)
 	for _, g := range st.Guests {
-		if g.Want.IsAgent() && g.VM != nil && !g.Record.Made && mayServe(g) {
+		if g.Want.IsAgent() && g.VM != nil && !g.Record.Made && mayBeServer(g) {
 			all = append(all, g)
 		}
 	}
 	return all
 }
 
-func mayServe(g *assess.Guest) bool {
+func mayBeServer(g *assess.Guest) bool {
 	return (!g.Responds() && !g.Record.Joined) || fact.IsYes(g.Look.GetK3S().GetServerData())
 }

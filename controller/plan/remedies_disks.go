@@ -10,9 +10,9 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// forKept returns the undo that brings a disk back. If that is refused, it returns the fix for the refusal, and the fix that reads
+// fixesForRetainedDisk returns the undo that brings a disk back. If that is refused, it returns the fix for the refusal, and the fix that reads
 // the disk. It returns none if too many plans were made.
-func (a *Adviser) forKept(k *assess.KeptDisk, purpose string) []remediation.Way {
+func (a *Adviser) fixesForRetainedDisk(k *assess.KeptDisk, purpose string) []remediation.Way {
 	read := decide.ToRead(k)
 	if next := a.diskForUndo(k.Kept.Guest); next != nil && next.VM != k.VM {
 		read.Because = fmt.Sprintf("undo would restore the disk in VM %d", next.VM.GetVmid())
@@ -21,7 +21,7 @@ func (a *Adviser) forKept(k *assess.KeptDisk, purpose string) []remediation.Way 
 
 	undo := remediation.Undo.To(purpose, k.Kept.Guest)
 	g := a.st.Guest(k.Kept.Guest)
-	obstacles, accepted := a.try(undo, g)
+	obstacles, accepted := a.tryFix(undo, g)
 	switch {
 	case accepted:
 		return []remediation.Way{undo}
@@ -29,8 +29,8 @@ func (a *Adviser) forKept(k *assess.KeptDisk, purpose string) []remediation.Way 
 		return nil
 	}
 
-	ways := slices.DeleteFunc(a.search(g, undo), func(w remediation.Way) bool {
-		losesMore := destroys(w) && w.Command != remediation.Undo
+	ways := slices.DeleteFunc(a.bestFixes(g, undo), func(w remediation.Way) bool {
+		losesMore := isDestructive(w) && w.Command != remediation.Undo
 		return losesMore || w.Command.OnlyShows() || w.Line() == read.Line()
 	})
 	ways = ways[:min(len(ways), 1)]
@@ -38,7 +38,7 @@ func (a *Adviser) forKept(k *assess.KeptDisk, purpose string) []remediation.Way 
 	if a.st.NeedsKept(*k) { // reading takes the disk away
 		return ways
 	}
-	if len(ways) > 0 && !destroys(ways[0]) {
+	if len(ways) > 0 && !isDestructive(ways[0]) {
 		return append(ways, read)
 	}
 	read.Because = obstacleOf(obstacles[0])
@@ -56,8 +56,8 @@ func (a *Adviser) diskForUndo(guest string) *assess.KeptDisk {
 	return &kept[len(kept)-1]
 }
 
-// forVolume returns the fixes that recover the files of a claim whose Node or folder is gone.
-func (a *Adviser) forVolume(p problem.Problem) []remediation.Way {
+// fixesForVolume returns the fixes that recover the files of a claim whose Node or folder is gone.
+func (a *Adviser) fixesForVolume(p problem.Problem) []remediation.Way {
 	missing := a.st.MissingVolumes()
 	i := slices.IndexFunc(missing, func(v assess.MissingVolume) bool { return problem.Labelled(p.Label, v.Claim) == p.Subject.Name })
 	if i < 0 || missing[i].Guest == "" {
@@ -67,14 +67,14 @@ func (a *Adviser) forVolume(p problem.Problem) []remediation.Way {
 	v := missing[i]
 	g := a.st.Guest(v.Guest)
 	if g != nil && v.NodeGone && g.StillHas(v.Path) {
-		return a.toBringNodeBack(g, v.Node)
+		return a.fixesForMissingNode(g, v.Node)
 	}
 
 	k := a.diskForUndo(v.Guest)
 	if k == nil {
 		return nil
 	}
-	ways := a.forKept(k, "if its files are on the old system disk")
+	ways := a.fixesForRetainedDisk(k, "if its files are on the old system disk")
 	for i, w := range ways {
 		if w.Because != "" {
 			ways[i].Because = "the old disk of " + v.Guest + " is retained, but " + w.Because
@@ -83,17 +83,17 @@ func (a *Adviser) forVolume(p problem.Problem) []remediation.Way {
 	return ways
 }
 
-// toBringNodeBack returns the fix for a volume whose files need no undo.
-func (a *Adviser) toBringNodeBack(g *assess.Guest, node string) []remediation.Way {
+// fixesForMissingNode returns the fix for a volume whose files need no undo.
+func (a *Adviser) fixesForMissingNode(g *assess.Guest, node string) []remediation.Way {
 	key := "guests." + g.Name
 	switch {
 	case g.Stated == nil || g.Stated.K3s == nil:
 		return []remediation.Way{remediation.Edit(key, "", "put "+key+" back into the Spec as a k3s node").Then(remediation.Apply)}
 	case g.Want.NodeName() == node:
-		return a.search(g, remediation.Apply.To("to rejoin the node"))
+		return a.bestFixes(g, remediation.Apply.To("to rejoin the node"))
 	}
 	undo := remediation.Undo.To("to roll "+g.Name+" back to its old system disk and node name", g.Name)
-	if k := a.st.DiskForUndo(g); k != nil && g.Record.KeptSystems[k.Owner.Generation].NodeName == node && a.accepts(undo) {
+	if k := a.st.DiskForUndo(g); k != nil && g.Record.KeptSystems[k.Owner.Generation].NodeName == node && a.acceptsFix(undo) {
 		return []remediation.Way{undo}
 	}
 	return []remediation.Way{remediation.Manual("copy its files into the folder of a new claim on node " + g.Want.NodeName())}

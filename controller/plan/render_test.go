@@ -9,10 +9,10 @@ import (
 )
 
 // render returns a whole plan, for the message of a failed test.
-func render(p *homelabv1.Plan) string { return graph(p) + prose(p) }
+func render(p *homelabv1.Plan) string { return renderGraph(p) + renderProse(p) }
 
-// graph returns the steps with their targets and their order, and the kinds of the notes. It has no wording.
-func graph(p *homelabv1.Plan) string {
+// renderGraph returns the steps with their targets and their order, and the kinds of the notes. It has no wording.
+func renderGraph(p *homelabv1.Plan) string {
 	var b strings.Builder
 	b.WriteString(title(p))
 	for _, s := range p.GetSteps() {
@@ -73,13 +73,13 @@ func graph(p *homelabv1.Plan) string {
 		fmt.Fprintln(&b, heading(n))
 	}
 	if next := p.GetNext(); next != nil {
-		fmt.Fprintf(&b, "\nthe last resort for %s:\n%s", strings.Join(next.GetRepairs(), ", "), graph(next.GetPreview()))
+		fmt.Fprintf(&b, "\nthe last resort for %s:\n%s", strings.Join(next.GetRepairs(), ", "), renderGraph(next.GetPreview()))
 	}
 	return b.String()
 }
 
-// prose returns the reasons of the steps and the texts of the notes.
-func prose(p *homelabv1.Plan) string {
+// renderProse returns the reasons of the steps and the texts of the notes.
+func renderProse(p *homelabv1.Plan) string {
 	var b strings.Builder
 	b.WriteString(title(p))
 	for _, s := range p.GetSteps() {

@@ -28,7 +28,7 @@ func drawAnyWorld(t *rapid.T) *plantest.World {
 		w = drawWorld(t, true)
 	case 1:
 		w = drawFleet(t)
-		breaks(t, w)
+		injectFault(t, w)
 		apply(t, w, 1)
 	case 2:
 		written := drawWritten(t)
@@ -42,7 +42,7 @@ func drawAnyWorld(t *rapid.T) *plantest.World {
 	default:
 		p := &people{World: drawFleet(t), t: t}
 		for range rapid.IntRange(0, 3).Draw(t, "events") {
-			p.act()
+			p.doRandomEvent()
 		}
 		w = p.World
 	}
@@ -52,7 +52,7 @@ func drawAnyWorld(t *rapid.T) *plantest.World {
 		drawUpdates(t, w)
 	}
 	for range rapid.IntRange(0, 2).Draw(t, "faults") {
-		breaks(t, w)
+		injectFault(t, w)
 	}
 	w.Watch(rapid.SampledFrom([]time.Duration{0, 2 * time.Minute, 11 * time.Minute}).Draw(t, "watched"))
 	return w
@@ -190,7 +190,7 @@ func drawPart(t *rapid.T, want *assess.Desired, op *assess.Operation, now time.T
 // person stops them. Nothing runs on a drained host, heal changes no setting, and --no-restart interrupts no healthy guest.
 func TestEveryRequestGetsAnOrderedPlanWithinItsPolicy(t *testing.T) {
 	t.Parallel()
-	check(t, worlds/2, func(t *rapid.T) {
+	checkProperty(t, worlds/2, func(t *rapid.T) {
 		w := drawAnyWorld(t)
 		want := w.Desired()
 		seen := w.Observed()

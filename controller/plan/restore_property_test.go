@@ -58,7 +58,7 @@ func (w *written) makeAdopted(name string) {
 func TestRehearsalPredictsARestoreThatWaitsForNothingElse(t *testing.T) {
 	t.Parallel()
 	restores := 0
-	check(t, worlds/15, func(t *rapid.T) {
+	checkProperty(t, worlds/15, func(t *rapid.T) {
 		w := drawRecoverable(t)
 		snap := &homelabv1.Snapshot{Name: "newest", At: timestamppb.New(w.Now), K3SVersion: w.Spec.K3s.Version}
 		obstacles := plan.RehearseRestore(assess.Of(w.Desired(), w.Observed(), w.Now), w.Observed(), snap)
@@ -92,7 +92,7 @@ func TestRehearsalPredictsARestoreThatWaitsForNothingElse(t *testing.T) {
 
 func TestRepairAndRejoinWaitForNothingElse(t *testing.T) {
 	t.Parallel()
-	check(t, worlds/40, func(t *rapid.T) {
+	checkProperty(t, worlds/40, func(t *rapid.T) {
 		w := drawRecoverable(t)
 		w.vm("db").Active = false
 		w.Watch(time.Hour)

@@ -103,7 +103,7 @@ func (c *safetyCases) story(t *testing.T, command, scene string) *story {
 		}
 		archive.Files = append(archive.Files, txtar.File{Name: name + ".yaml", Data: text})
 	}
-	s := tell(t, archive)
+	s := parseStory(t, archive)
 
 	files := sections(t, archive)
 	read(t, files["maintenance.yaml"], &s.want.Maintenance)
@@ -247,7 +247,7 @@ func checkSafety(t *testing.T, p *homelabv1.Plan) {
 	}
 }
 
-func TestNoDisruptiveActionBypassesTheSecondCheck(t *testing.T) {
+func TestDisruptiveActionsAreAlwaysRechecked(t *testing.T) {
 	for number := range homelabv1.Action_name {
 		s := &homelabv1.Step{Action: homelabv1.Action(number), Restarts: true}
 		info := action.Of(s.GetAction())

@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// shrink takes some guests out of the Spec, never the first server, and adds up to two new nodes.
-func shrink(t *rapid.T, w *plantest.World) {
+// shrinkSpec takes some guests out of the Spec, never the first server, and adds up to two new nodes.
+func shrinkSpec(t *rapid.T, w *plantest.World) {
 	for _, name := range w.Spec.GuestNames()[1:] {
 		if rapid.Bool().Draw(t, "leaves") {
 			w.Dropped[name] = w.Spec.Guests[name]
@@ -40,9 +40,9 @@ func leftovers(w *plantest.World) []string {
 // One apply deletes any set of guests from a healthy fleet, and a second one does nothing.
 func TestOneApplyDeletesAllDroppedGuests(t *testing.T) {
 	t.Parallel()
-	check(t, worlds/25, func(t *rapid.T) {
+	checkProperty(t, worlds/25, func(t *rapid.T) {
 		w := drawFleet(t)
-		shrink(t, w)
+		shrinkSpec(t, w)
 		mixed := func(p *homelabv1.Plan) *homelabv1.Plan { return anyOrder(t, w, p) }
 
 		p, ok := w.Prune(mixed, well)
@@ -66,13 +66,13 @@ func TestOneApplyDeletesAllDroppedGuests(t *testing.T) {
 // the model. If nothing was broken, later applies finish the deletions.
 func TestDeletionsNeverLoseTheQuorumOrADataDisk(t *testing.T) {
 	t.Parallel()
-	check(t, worlds/25, func(t *rapid.T) {
+	checkProperty(t, worlds/25, func(t *rapid.T) {
 		w := drawFleet(t)
 		faults := rapid.IntRange(0, 2).Draw(t, "faults")
 		for range faults {
-			breaks(t, w)
+			injectFault(t, w)
 		}
-		shrink(t, w)
+		shrinkSpec(t, w)
 
 		mixed := func(p *homelabv1.Plan) *homelabv1.Plan { return anyOrder(t, w, p) }
 		unlucky := func(s *homelabv1.Step) plantest.Outcome {

@@ -25,11 +25,15 @@ func seenWith(w *plantest.World, change func(*homelabv1.K3SLook)) assess.Observe
 	return seen
 }
 
-func silentAPI(k *homelabv1.K3SLook) { k.Nodes = &homelabv1.NodesView{Known: fact.Unknown("timeout")} }
+func makeAPIUnreachable(k *homelabv1.K3SLook) {
+	k.Nodes = &homelabv1.NodesView{Known: fact.Unknown("timeout")}
+}
 
-func silentEtcd(k *homelabv1.K3SLook) { k.Etcd = &homelabv1.EtcdView{Known: fact.Unknown("timeout")} }
+func makeEtcdUnreachable(k *homelabv1.K3SLook) {
+	k.Etcd = &homelabv1.EtcdView{Known: fact.Unknown("timeout")}
+}
 
-func TestNoServerIsDrainedOrStoppedWithoutAnAnswer(t *testing.T) {
+func TestServerIsNotDrainedOrStoppedWithoutAnAnswer(t *testing.T) {
 	w := threeServers(t)
 	for _, op := range []*assess.Operation{{Kind: assess.OpDrain, Host: "pve1"}, {Kind: assess.OpRestart, Guest: "k3s-1"}, {Kind: assess.OpRecreate, Guest: "k3s-1"}} {
 		want := w.Desired()
@@ -40,7 +44,7 @@ func TestNoServerIsDrainedOrStoppedWithoutAnAnswer(t *testing.T) {
 				continue
 			}
 			checked++
-			for what, seen := range map[string]assess.Observed{"the API": seenWith(w, silentAPI), "etcd": seenWith(w, silentEtcd)} {
+			for what, seen := range map[string]assess.Observed{"the API": seenWith(w, makeAPIUnreachable), "etcd": seenWith(w, makeEtcdUnreachable)} {
 				if got := plan.Allowed(want, seen, s, w.Now); !fact.IsUnknown(got) {
 					t.Errorf("%s, %s without %s: %v", op.Kind, s.GetId(), what, got)
 				}
@@ -57,21 +61,21 @@ func TestMissingVoteRefusesOnlyIfItsServerIsKnownToBeDown(t *testing.T) {
 	keeps := func(seen assess.Observed) *homelabv1.Fact {
 		return plan.KeepsQuorum(assess.Of(w.Desired(), seen, w.Now), "k3s-1")
 	}
-	if got := keeps(seenWith(w, silentEtcd)); !fact.IsUnknown(got) {
+	if got := keeps(seenWith(w, makeEtcdUnreachable)); !fact.IsUnknown(got) {
 		t.Errorf("all are silent: %v", got)
 	}
 	seen := seenWith(w, func(k *homelabv1.K3SLook) { k.Etcd.Members[2].Healthy = fact.No("timeout") })
-	silentEtcd(seen.Hosts["pve3"].Looked["k3s-3"].GetK3S())
+	makeEtcdUnreachable(seen.Hosts["pve3"].Looked["k3s-3"].GetK3S())
 	if got := keeps(seen); !fact.IsUnknown(got) {
 		t.Errorf("one is silent: %v", got)
 	}
-	stop(w, "pve3", 203)
+	stopVM(w, "pve3", 203)
 	if got := keeps(w.Observed()); !fact.IsNo(got) {
 		t.Errorf("one is stopped: %v", got)
 	}
 }
 
-func TestAWorkerStopsWithoutADrainOnlyIfItsClusterIsKnownToBeDown(t *testing.T) {
+func TestWorkerSkipsDrainOnlyIfClusterIsKnownToBeDown(t *testing.T) {
 	w := twoServers()
 	w.Apply(w.Plan(), well)
 	stops := func(seen assess.Observed, withoutQuorum bool) bool {
@@ -80,8 +84,8 @@ func TestAWorkerStopsWithoutADrainOnlyIfItsClusterIsKnownToBeDown(t *testing.T) 
 		return len(plan.Make(want, seen, w.Now).GetSteps()) > 0
 	}
 
-	expect.Equal(t, "stops with a silent API", stops(seenWith(w, silentAPI), false), false)
-	expect.Equal(t, "stops with a silent API and --without-quorum", stops(seenWith(w, silentAPI), true), true)
+	expect.Equal(t, "stops with a silent API", stops(seenWith(w, makeAPIUnreachable), false), false)
+	expect.Equal(t, "stops with a silent API and --without-quorum", stops(seenWith(w, makeAPIUnreachable), true), true)
 
 	for _, off := range []bool{false, true} {
 		for _, host := range []string{"pve1", "pve2"} {
@@ -94,14 +98,14 @@ func TestAWorkerStopsWithoutADrainOnlyIfItsClusterIsKnownToBeDown(t *testing.T) 
 	}
 }
 
-func TestNoTurnBeginsInAWindowWhileCordonsAreUnknown(t *testing.T) {
+func TestWindowStartsNoUpdateWhileCordonsAreUnknown(t *testing.T) {
 	w := threeServers(t)
-	if got := plan.AllowedInWindow(w.Desired(), seenWith(w, silentAPI), "k3s-1", w.Now); !fact.IsUnknown(got) {
+	if got := plan.AllowedInWindow(w.Desired(), seenWith(w, makeAPIUnreachable), "k3s-1", w.Now); !fact.IsUnknown(got) {
 		t.Errorf("AllowedInWindow = %v, want unknown", got)
 	}
 }
 
-func TestNoDiskIsDestroyedWhileItsVolumesAreUnknown(t *testing.T) {
+func TestDiskIsNotDestroyedWhileVolumesAreUnknown(t *testing.T) {
 	w := threeServers(t)
 	w.History = nil
 	seen := seenWith(w, func(k *homelabv1.K3SLook) { k.Nodes.VolumesKnown = fact.Unknown("timeout") })
@@ -110,7 +114,7 @@ func TestNoDiskIsDestroyedWhileItsVolumesAreUnknown(t *testing.T) {
 	}
 }
 
-func TestASilentKubeletIsAwaitedOnlyForAMoment(t *testing.T) {
+func TestUnreachableKubeletIsAwaitedOnlyBriefly(t *testing.T) {
 	w := threeServers(t)
 	for _, awaited := range []bool{true, true, false} {
 		seen := seenWith(w, func(k *homelabv1.K3SLook) {

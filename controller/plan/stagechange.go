@@ -40,20 +40,20 @@ func Rollback(host string, rest []Stage, awaitsReboot bool) (parts []Stage) {
 
 func returnTitle(host string) string { return "Return the guests of " + host + " to service" }
 
-// preliminaryParts returns the parts that start what an interrupted update or reboot has left off. Until then, the packages of those
+// preliminaryStages returns the parts that start what an interrupted update or reboot has left off. Until then, the packages of those
 // guests cannot be read, and the cluster may be unable to spare another node.
-func (b *stageBuilder) preliminaryParts() (parts []Stage) {
+func (b *stageBuilder) preliminaryStages() (parts []Stage) {
 	for _, st := range b.specs {
 		for _, h := range st.Fleet.Order {
 			mayReboot := st.Maintenance(records.HostMachine(h.Name)).State == records.Rebooting
 			staysDrained := h.Drained && (mayReboot || slices.Equal(b.Hosts, []string{h.Name}))
 			if st.Desired.Drained[h.Name].ForReboot && h.Obs != nil && !staysDrained {
-				parts = append(parts, b.stage(st, assess.OpUndrain, h.Name, nil, assess.MaintenanceStage{Title: returnTitle(h.Name), Preliminary: true}))
+				parts = append(parts, b.newStage(st, assess.OpUndrain, h.Name, nil, assess.MaintenanceStage{Title: returnTitle(h.Name), Preliminary: true}))
 			}
 		}
 
-		if guests := b.asked(st, (*assess.Guest).IsRestarting); len(guests) > 0 {
-			parts = append(parts, b.stage(st, assess.OpReturn, "", guests, assess.MaintenanceStage{Title: "Finish the interrupted restarts", Preliminary: true}))
+		if guests := b.requestedGuests(st, (*assess.Guest).IsRestarting); len(guests) > 0 {
+			parts = append(parts, b.newStage(st, assess.OpReturn, "", guests, assess.MaintenanceStage{Title: "Finish the interrupted restarts", Preliminary: true}))
 		}
 	}
 	return parts

@@ -43,30 +43,30 @@ type Stage struct {
 // Each part is planned when it is reached, and finds by itself what an interrupted attempt has done.
 func Stages(ask MaintenanceRequest, specs []*assess.State) []Stage {
 	a := &stageBuilder{MaintenanceRequest: ask, specs: specs, inspected: specs[0].Desired.Inspection, rebooting: map[string]bool{}}
-	if first := a.preliminaryParts(); ask.AcceptsPreliminary && len(first) > 0 {
+	if first := a.preliminaryStages(); ask.AcceptsPreliminary && len(first) > 0 {
 		return first
 	}
 
 	var hosts []Stage
 	var idle []string
 	for _, host := range ask.Hosts {
-		parts := a.hostParts(host)
+		parts := a.hostStages(host)
 		hosts = append(hosts, parts...)
 		if len(parts) == 0 {
 			idle = append(idle, host)
 		}
 	}
 
-	parts := a.guestParts(len(hosts) > 0)
+	parts := a.guestStages(len(hosts) > 0)
 	if len(parts) == 0 && (len(hosts) == 0 || slices.ContainsFunc(idle, a.hasRemark)) {
-		parts = []Stage{a.stage(specs[0], assess.OpUpdate, "", nil, assess.MaintenanceStage{Title: "Hosts without updates"})}
+		parts = []Stage{a.newStage(specs[0], assess.OpUpdate, "", nil, assess.MaintenanceStage{Title: "Hosts without updates"})}
 	}
 	if len(parts) > 0 {
 		parts[0].Op.Maintenance.Hosts = idle
 	}
 	parts = append(parts, hosts...)
 
-	removals := a.kernelRemovals()
+	removals := a.kernelRemovalStages()
 	if len(parts) == 1 && (len(hosts) == 0 || len(removals) == 0) { // a single part for guests removes their kernels itself
 		parts[0].Op.Maintenance.Title = ""
 		return parts
@@ -75,7 +75,7 @@ func Stages(ask MaintenanceRequest, specs []*assess.State) []Stage {
 	for _, part := range parts {
 		part.Op.Maintenance.Downloaded = true
 	}
-	return slices.Concat(a.downloads(), parts, removals)
+	return slices.Concat(a.downloadStages(), parts, removals)
 }
 
 type stageBuilder struct {
@@ -85,7 +85,7 @@ type stageBuilder struct {
 	rebooting map[string]bool // by host
 }
 
-func (b *stageBuilder) stage(st *assess.State, kind assess.OperationKind, host string, guests []string, u assess.MaintenanceStage) Stage {
+func (b *stageBuilder) newStage(st *assess.State, kind assess.OperationKind, host string, guests []string, u assess.MaintenanceStage) Stage {
 	u.Despite = b.Despite
 	if len(b.specs) > 1 {
 		u.Title += " (Spec " + st.Spec.Name + ")"
@@ -93,8 +93,8 @@ func (b *stageBuilder) stage(st *assess.State, kind assess.OperationKind, host s
 	return Stage{st.Spec, &assess.Operation{Kind: kind, Host: host, Guests: guests, Everyone: b.Everyone, Maintenance: &u}}
 }
 
-// asked returns the guests of a Spec that are to be updated, and that match.
-func (b *stageBuilder) asked(st *assess.State, match func(*assess.Guest) bool) (names []string) {
+// requestedGuests returns the guests of a Spec that are to be updated, and that match.
+func (b *stageBuilder) requestedGuests(st *assess.State, match func(*assess.Guest) bool) (names []string) {
 	for _, name := range b.Guests {
 		if st.Spec.Guests[name] != nil && match(st.Guest(name)) {
 			names = append(names, name)
@@ -103,15 +103,15 @@ func (b *stageBuilder) asked(st *assess.State, match func(*assess.Guest) bool) (
 	return names
 }
 
-// guestParts returns a part for the guests of each Spec whose hosts stay on. Beside other work, it leaves out a Spec that has none.
-func (b *stageBuilder) guestParts(hostsHaveWork bool) []Stage {
+// guestStages returns a part for the guests of each Spec whose hosts stay on. Beside other work, it leaves out a Spec that has none.
+func (b *stageBuilder) guestStages(hostsHaveWork bool) []Stage {
 	var all, working []Stage
 	for _, st := range b.specs {
-		guests := b.asked(st, func(g *assess.Guest) bool { return !b.rebooting[g.Want.Host] })
+		guests := b.requestedGuests(st, func(g *assess.Guest) bool { return !b.rebooting[g.Want.Host] })
 		if len(guests) == 0 {
 			continue
 		}
-		part := b.stage(st, assess.OpUpdate, "", guests, assess.MaintenanceStage{Title: "Update the guests"})
+		part := b.newStage(st, assess.OpUpdate, "", guests, assess.MaintenanceStage{Title: "Update the guests"})
 		all = append(all, part)
 		if slices.ContainsFunc(guests, func(name string) bool { return !b.isDone(st.Guest(name)) }) {
 			working = append(working, part)
@@ -130,8 +130,8 @@ func (b *stageBuilder) isDone(g *assess.Guest) bool {
 	return g.Want.Standby() || (fact.IsYes(pk.GetKnown()) && !assess.HasUpdates(pk) && pk.GetRebootNeeded() == "")
 }
 
-// hostParts returns the parts for a host, or none if it is known to need nothing.
-func (b *stageBuilder) hostParts(host string) []Stage {
+// hostStages returns the parts for a host, or none if it is known to need nothing.
+func (b *stageBuilder) hostStages(host string) []Stage {
 	pk := b.inspected.Hosts[host].GetPackages()
 	users := b.specsOn(host)
 	var installs []string
@@ -146,29 +146,29 @@ func (b *stageBuilder) hostParts(host string) []Stage {
 	case (why == "" || b.NoRestart) && installs == nil:
 		return nil
 	case why == "" || b.NoRestart:
-		return []Stage{b.stage(users[0], assess.OpHostTurn, host, nil, assess.MaintenanceStage{Title: "Update " + host, Hosts: installs})}
+		return []Stage{b.newStage(users[0], assess.OpHostTurn, host, nil, assess.MaintenanceStage{Title: "Update " + host, Hosts: installs})}
 	}
 
 	b.rebooting[host] = true
-	return b.rebootParts(host, why, installs)
+	return b.rebootStages(host, why, installs)
 }
 
-// rebootParts returns the parts for a host that reboots. installs names the host if it has updates of its own.
-func (b *stageBuilder) rebootParts(host, why string, installs []string) []Stage {
+// rebootStages returns the parts for a host that reboots. installs names the host if it has updates of its own.
+func (b *stageBuilder) rebootStages(host, why string, installs []string) []Stage {
 	users := b.specsOn(host)
 	hasWork := func(g *assess.Guest) bool { return g.Want.Host == host && !b.isDone(g) }
-	laterSpecInstalls := slices.ContainsFunc(users[1:], func(st *assess.State) bool { return len(b.asked(st, hasWork)) > 0 })
+	laterSpecInstalls := slices.ContainsFunc(users[1:], func(st *assess.State) bool { return len(b.requestedGuests(st, hasWork)) > 0 })
 
 	var updates, down, up, checks []Stage
 	for i, st := range users {
 		h := st.Fleet.Hosts[host]
 		last := i == len(users)-1
 		reboot := assess.Reboot{Reason: why, BootID: h.Obs.GetBootId()}
-		guests := b.asked(st, func(g *assess.Guest) bool { return g.Want.Host == host })
+		guests := b.requestedGuests(st, func(g *assess.Guest) bool { return g.Want.Host == host })
 		if laterSpecInstalls && len(guests)+len(installs) > 0 {
 			u := assess.MaintenanceStage{Title: "Install the updates on " + host, Hosts: installs, Reboot: new(reboot)}
 			u.Reboot.InstallsOnly = true
-			updates = append(updates, b.stage(st, assess.OpHostTurn, host, guests, u))
+			updates = append(updates, b.newStage(st, assess.OpHostTurn, host, guests, u))
 			guests = nil
 			installs = nil
 		}
@@ -178,10 +178,10 @@ func (b *stageBuilder) rebootParts(host, why string, installs []string) []Stage 
 			_, reboot.StayOff = decide.UnmanagedGuests(st, h)
 		}
 		title := downTitle(host, installs != nil, last)
-		down = append(down, b.stage(st, assess.OpHostTurn, host, guests, assess.MaintenanceStage{Title: title, Hosts: installs, Reboot: new(reboot)}))
-		up = append(up, b.stage(st, assess.OpUndrain, host, nil, assess.MaintenanceStage{Title: "Wait for " + host + " and its guests", Reboot: new(reboot)}))
+		down = append(down, b.newStage(st, assess.OpHostTurn, host, guests, assess.MaintenanceStage{Title: title, Hosts: installs, Reboot: new(reboot)}))
+		up = append(up, b.newStage(st, assess.OpUndrain, host, nil, assess.MaintenanceStage{Title: "Wait for " + host + " and its guests", Reboot: new(reboot)}))
 		if running := runningOn(st, host); len(running) > 0 || last {
-			checks = append(checks, b.stage(st, assess.OpGate, host, running, assess.MaintenanceStage{Title: "Check the guests of " + host}))
+			checks = append(checks, b.newStage(st, assess.OpGate, host, running, assess.MaintenanceStage{Title: "Check the guests of " + host}))
 		}
 		installs = nil
 	}
@@ -225,15 +225,15 @@ func runningOn(st *assess.State, host string) (names []string) {
 	return names
 }
 
-// downloads returns a part for each Spec whose machines have something to download.
-func (b *stageBuilder) downloads() (parts []Stage) {
+// downloadStages returns a part for each Spec whose machines have something to download.
+func (b *stageBuilder) downloadStages() (parts []Stage) {
 	for _, st := range b.specs {
-		guests := b.asked(st, func(g *assess.Guest) bool { return assess.HasUpdates(b.inspected.Guests[g.Name]) })
+		guests := b.requestedGuests(st, func(g *assess.Guest) bool { return assess.HasUpdates(b.inspected.Guests[g.Name]) })
 		hosts := slices.DeleteFunc(slices.Clone(b.Hosts), func(host string) bool {
 			return !assess.HasUpdates(b.inspected.Hosts[host].GetPackages()) || b.specsOn(host)[0] != st
 		})
 		if len(guests)+len(hosts) > 0 {
-			parts = append(parts, b.stage(st, assess.OpDownload, "", guests, assess.MaintenanceStage{Title: "Download the updates", Hosts: hosts}))
+			parts = append(parts, b.newStage(st, assess.OpDownload, "", guests, assess.MaintenanceStage{Title: "Download the updates", Hosts: hosts}))
 		}
 	}
 	return parts
@@ -245,9 +245,9 @@ func (b *stageBuilder) hasRemark(host string) bool {
 	return len(pk.GetNotOffered()) > 0 || pk.GetOldKernel() != ""
 }
 
-// kernelRemovals returns a part for each Spec whose updated machines have kernels to spare. Other machines keep theirs, so that a
+// kernelRemovalStages returns a part for each Spec whose updated machines have kernels to spare. Other machines keep theirs, so that a
 // second update does nothing.
-func (b *stageBuilder) kernelRemovals() (parts []Stage) {
+func (b *stageBuilder) kernelRemovalStages() (parts []Stage) {
 	if b.NoRestart {
 		return nil
 	}
@@ -261,7 +261,7 @@ func (b *stageBuilder) kernelRemovals() (parts []Stage) {
 			}
 		}
 
-		for _, name := range b.asked(st, func(g *assess.Guest) bool { return !b.isDone(g) }) {
+		for _, name := range b.requestedGuests(st, func(g *assess.Guest) bool { return !b.isDone(g) }) {
 			add(records.GuestMachine(name), b.inspected.Guests[name])
 		}
 		for _, host := range b.Hosts {
@@ -271,7 +271,7 @@ func (b *stageBuilder) kernelRemovals() (parts []Stage) {
 		}
 
 		if len(kernels) > 0 {
-			parts = append(parts, b.stage(st, assess.OpRemoveKernels, "", nil, assess.MaintenanceStage{Title: "Remove old kernels", Kernels: kernels}))
+			parts = append(parts, b.newStage(st, assess.OpRemoveKernels, "", nil, assess.MaintenanceStage{Title: "Remove old kernels", Kernels: kernels}))
 		}
 	}
 	return parts

@@ -20,7 +20,7 @@ func twoSpecs(t *testing.T, guests, hosts map[string]*homelabv1.Packages) (state
 		name   string
 		others []string
 	}{{"lab", []string{"cp-3", "nas"}}, {"trial", []string{"cp-1", "cp-2", "w-1"}}} {
-		s := golden(t, "upkeep-fleet")
+		s := loadGoldenStory(t, "upkeep-fleet")
 		s.want.Spec.Name = one.name
 		s.want.OfOthers = map[string]bool{}
 		for _, name := range one.others {
@@ -52,7 +52,7 @@ func partText(part plan.Stage) string {
 	return text
 }
 
-func TestTheStagesOfTwoSpecs(t *testing.T) {
+func TestStagesOfTwoSpecs(t *testing.T) {
 	type packages = map[string]*homelabv1.Packages
 	yes := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}
 	some := &homelabv1.Packages{Known: yes, Updates: 1}
@@ -161,7 +161,7 @@ func TestTheStagesOfTwoSpecs(t *testing.T) {
 func TestUnfinishedInstallationBlocksNeitherSpec(t *testing.T) {
 	unfinished := &homelabv1.Packages{Known: &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}, Unfinished: true, RebootNeeded: "a new kernel"}
 	states := twoSpecs(t, nil, map[string]*homelabv1.Packages{"pve1": unfinished})
-	s := golden(t, "upkeep-fleet")
+	s := loadGoldenStory(t, "upkeep-fleet")
 	want := states[1].Desired
 	want.Inspection.Hosts["pve1"].Busy = "an installation of packages on it is unfinished"
 	want.Operation = plan.Stages(plan.MaintenanceRequest{Hosts: []string{"pve1"}}, states)[2].Op

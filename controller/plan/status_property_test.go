@@ -20,7 +20,7 @@ import (
 // a healthy fleet, or at something that homelab cannot do for them.
 func TestTheFirstWayOutOfStatusIsNeverRefused(t *testing.T) {
 	t.Parallel()
-	check(t, worlds/10, func(t *rapid.T) {
+	checkProperty(t, worlds/10, func(t *rapid.T) {
 		u := drawTroubledUser(t)
 		mended := false
 		last := problem.ID("")
@@ -53,11 +53,11 @@ func TestTheFirstWayOutOfStatusIsNeverRefused(t *testing.T) {
 				u.mendOutside()
 			case first.Kind == problem.NotMember && u.failsInRuinedGuest(u.Plan()):
 				return
-			case u.take(first.Fix), first.Fix.Command == remediation.Plan && u.followPlan():
+			case u.applyFix(first.Fix), first.Fix.Command == remediation.Plan && u.followPlan():
 			case !mended:
 				mended = true
 				u.mendOutside()
-			case u.beyondRepair(first.Ways()...), first.Fix.Command == remediation.Plan && u.beyondRepair(slices.Concat(waysOf(u.Plan()), waysOf(u.refusal))...):
+			case u.beyondRepair(first.Ways()...), first.Fix.Command == remediation.Plan && u.beyondRepair(slices.Concat(fixesOf(u.Plan()), fixesOf(u.refusal))...):
 				return
 			default:
 				u.fail("nothing outside is broken, and the way out changes nothing", u.Plan())

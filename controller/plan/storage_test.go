@@ -10,10 +10,10 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestOurCloudInitDriveBlocksNoMove(t *testing.T) {
+func TestCloudInitDriveOfHomelabBlocksNoMove(t *testing.T) {
 	for _, c := range [][2]string{{"lvmthin", "zfspool"}, {"zfspool", "local"}, {"local", "lvmthin"}} {
 		m := newMover(t)
-		m.on(c[0], c[1])
+		m.setStorages(c[0], c[1])
 		m.from.ReplacesCloudInit = true
 		if got := m.outcome(); !strings.Contains(got, "cannot send the cloud-init drive") {
 			t.Errorf("to an older agent: %s", got)
@@ -24,14 +24,14 @@ func TestOurCloudInitDriveBlocksNoMove(t *testing.T) {
 	}
 }
 
-func TestNoGuestMovesToAPoolWithoutMetadata(t *testing.T) {
+func TestGuestDoesNotMoveToPoolWithoutMetadata(t *testing.T) {
 	m := newMover(t)
-	m.on("lvmthin", "lvmthin")
+	m.setStorages("lvmthin", "lvmthin")
 	m.storage(m.to, "lvmthin").ThinPool = &homelabv1.ThinPool{Name: "pve/data", MetadataPercent: 76, MetadataBytes: 4 << 20, ThresholdPercent: 100}
 	expect.Contains(t, m.outcome(), "to extend it, on pve2: lvextend --poolmetadatasize +4M pve/data")
 }
 
-func TestAGuestThatAFullPoolPausedWaitsForRoom(t *testing.T) {
+func TestGuestPausedByFullPoolWaitsForSpace(t *testing.T) {
 	m := newMover(t)
 	db := m.want.Spec.Guests["db"]
 	db.Host = "pve1"

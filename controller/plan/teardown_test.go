@@ -14,18 +14,18 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestATeardownLeavesTheOldImagesOfAnotherSpec(t *testing.T) {
+func TestTeardownKeepsOldImagesOfAnotherSpec(t *testing.T) {
 	archive, err := txtar.ParseFile("testdata/op-destroy-all.txtar")
 	if err != nil {
 		t.Fatal(err)
 	}
-	story := tell(t, archive)
+	story := parseStory(t, archive)
 	seen := story.seen.Hosts["pve1"].Observation
 	seen.Images = append(seen.Images, &homelabv1.ImageCopy{Name: "debian", Storage: "local", Sha256: strings.Repeat("cd", 32)})
 
 	for _, others := range [][]assess.OtherSpec{nil, {{Spec: &spec.Spec{Name: "home"}}}} {
 		story.want.Others = others
-		text := prose(plan.Make(story.want, story.seen, story.now))
+		text := renderProse(plan.Make(story.want, story.seen, story.now))
 		expect.Contains(t, text, "prune/pve1/noble")
 		expect.Equal(t, "prunes the image debian", strings.Contains(text, "prune/pve1/debian"), others == nil)
 	}
@@ -37,5 +37,5 @@ func TestDestroySparesAnAdoptedDiskAfterAnUndo(t *testing.T) {
 	rec.Disk = records.DiskOf{UUID: rec.UUID}
 	s.want.Guests["worker"] = rec
 	s.want.Operation = &assess.Operation{Kind: assess.OpDestroy}
-	expect.Contains(t, prose(s.plan()), "worker was adopted")
+	expect.Contains(t, renderProse(s.plan()), "worker was adopted")
 }

@@ -16,16 +16,16 @@ import (
 // seldom draws both.
 func TestUnknownNeverAddsAStepToARepair(t *testing.T) {
 	t.Parallel()
-	check(t, worlds/10, func(t *rapid.T) {
+	checkProperty(t, worlds/10, func(t *rapid.T) {
 		w := drawFailedFleet(t)
 		w.History = assess.Of(w.Desired(), w.Observed(), w.Now).Track()
 		known := plan.Make(w.Desired(), w.Observed(), w.Now)
-		base := allowedDeeds(known)
+		base := allowedChangingSteps(known)
 		mustAddNothing := func(what string, seen assess.Observed) {
 			p := plan.Make(w.Desired(), seen, w.Now)
-			for id := range deeds(p) {
+			for id := range changingSteps(p) {
 				if !base[id] {
-					t.Fatalf("without knowing %s, step %s is added\n%s\n---\n%s", what, id, prose(known), prose(p))
+					t.Fatalf("without knowing %s, step %s is added\n%s\n---\n%s", what, id, renderProse(known), renderProse(p))
 				}
 			}
 		}
@@ -39,7 +39,7 @@ func TestUnknownNeverAddsAStepToARepair(t *testing.T) {
 		}
 		for range 6 {
 			seen := w.Observed()
-			mustAddNothing(forget(t, w, seen), seen)
+			mustAddNothing(makeOneUnknown(t, w, seen), seen)
 		}
 	})
 }

@@ -49,7 +49,7 @@ func TestVIPBesideTheUsersKubeVIP(t *testing.T) {
 		"a shared role":               {recorded: released, announced: true, manifest: role, want: "conflict over ClusterRole", not: update},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := tell(t, archive)
+			s := parseStory(t, archive)
 			k := s.want.Spec.K3s
 			k.Manifests["own"] = tc.manifest
 			rec := s.want.Guests["k3s-1"]

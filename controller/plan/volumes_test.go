@@ -34,7 +34,7 @@ func tellVolumes(t *testing.T, scenes ...volumeScene) (s *story) {
 	t.Helper()
 	var stored []byte
 	for _, scene := range scenes {
-		s = tell(t, txtar.Parse([]byte(scene.text(t))))
+		s = parseStory(t, txtar.Parse([]byte(scene.text(t))))
 		if stored != nil {
 			s.want.History = nil
 			if err := json.Unmarshal(stored, &s.want.History); err != nil {
@@ -107,7 +107,7 @@ func TestFilesWithoutAClaimProtectTheirDisk(t *testing.T) {
 	}
 }
 
-func TestAGuestThatLeftTheSpecKeepsItsFolders(t *testing.T) {
+func TestDroppedGuestKeepsItsFolders(t *testing.T) {
 	s := tellVolumes(t, volumeScene{folders: withFiles(photosFolder)}, volumeScene{})
 	delete(s.want.Spec.Guests, "worker")
 	s.want.History = assess.Of(s.want, s.seen, s.now).Track()
@@ -145,7 +145,7 @@ func TestProblemsOfVolumes(t *testing.T) {
 	}
 }
 
-func TestARestoreNamesTheClaimsThatItsSnapshotLacks(t *testing.T) {
+func TestRestoreNamesClaimsMissingFromSnapshot(t *testing.T) {
 	const line = ":\napps/photos: the files remain in worker, at /srv/a"
 	for _, c := range []struct {
 		snap    *homelabv1.Snapshot

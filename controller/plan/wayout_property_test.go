@@ -22,18 +22,18 @@ import (
 // cluster with too many ruined servers, or with only two, needs more. No note asks for patience when patience does not help.
 func TestEveryNoteLeadsToAHealthyFleet(t *testing.T) {
 	t.Parallel()
-	check(t, worlds/10, func(t *rapid.T) {
+	checkProperty(t, worlds/10, func(t *rapid.T) {
 		u := drawTroubledUser(t)
 		u.mendOutside()
 
 		for range 30 {
 			p := u.applyUntilStuck()
 			left := openNotes(p)
-			ways := waysOf(p)
+			ways := fixesOf(p)
 			if len(left)+len(p.GetSteps()) == 0 || (u.QuorumIsRuined() && u.beyondRepair(ways...)) {
 				return
 			}
-			if i := slices.IndexFunc(left, asksForPatience); i >= 0 {
+			if i := slices.IndexFunc(left, asksToWait); i >= 0 {
 				u.fail("time does not end this: "+left[i].GetText(), p)
 			}
 
@@ -54,7 +54,7 @@ func drawTroubledUser(t *rapid.T) *user {
 	u := &user{World: drawFleet(t), t: t, typed: map[string]int{}}
 	for range rapid.IntRange(1, 3).Draw(t, "rounds") {
 		for range rapid.IntRange(1, 3).Draw(t, "troubles") {
-			u.trouble()
+			u.injectFault()
 		}
 		if rapid.Bool().Draw(t, "applies") {
 			apply(t, u.World, rapid.IntRange(0, 1).Draw(t, "luck"))
@@ -65,7 +65,7 @@ func drawTroubledUser(t *rapid.T) *user {
 
 // mendOutside ends the faults that only a person can end.
 func (u *user) mendOutside() {
-	mend(u.World)
+	clearFaults(u.World)
 	repairMaintenance(u.World)
 	clear(u.typed)              // what was refused may work now
 	for _, h := range u.Hosts { // somebody else's VM may have taken a guest's VMID
@@ -84,14 +84,14 @@ func (u *user) beyondRepair(ways ...remediation.Way) bool {
 	})
 }
 
-func waysOf(p *homelabv1.Plan) (ways []remediation.Way) {
+func fixesOf(p *homelabv1.Plan) (ways []remediation.Way) {
 	for _, n := range p.GetNotes() {
 		ways = append(ways, remediation.Of(n.GetWaysOut())...)
 	}
 	return ways
 }
 
-func asksForPatience(n *homelabv1.Note) bool {
+func asksToWait(n *homelabv1.Note) bool {
 	waits := slices.ContainsFunc(n.GetWaysOut(), func(w *homelabv1.WayOut) bool { return w.GetKind() == remediation.KindWait })
 	return waits || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_BUSY
 }
@@ -114,7 +114,7 @@ type user struct {
 }
 
 func (u *user) fail(why string, p *homelabv1.Plan) {
-	u.t.Fatalf("%s\nafter: %s\nthe last refusal:\n%s\nthe plan:\n%s", why, strings.Join(u.story, "; "), prose(u.refusal), prose(p))
+	u.t.Fatalf("%s\nafter: %s\nthe last refusal:\n%s\nthe plan:\n%s", why, strings.Join(u.story, "; "), renderProse(u.refusal), renderProse(p))
 }
 
 // failsInRuinedGuest reports whether p has a step that must fail because of what is on a guest's disk. The error of that
@@ -126,8 +126,8 @@ func (u *user) failsInRuinedGuest(p *homelabv1.Plan) bool {
 	})
 }
 
-// trouble is one fault, or one wish that meets the faults.
-func (u *user) trouble() {
+// injectFault is one fault, or one wish that meets the faults.
+func (u *user) injectFault() {
 	g := u.Spec.Guests[rapid.SampledFrom(u.Spec.GuestNames()).Draw(u.t, "guest")]
 	vm := u.Hosts[g.Host].VMs[int32(g.VMID)]
 	kind := rapid.SampledFrom([]string{
@@ -138,7 +138,7 @@ func (u *user) trouble() {
 
 	switch {
 	case kind == "breaks":
-		breaks(u.t, u.World)
+		injectFault(u.t, u.World)
 	case kind == "upgrade":
 		u.Spec.K3s.Version = "v1.35.1+k3s1"
 	case kind == "k3s.verify fails":
@@ -199,7 +199,7 @@ const often = 3
 // followNotes takes one fix from a plan's notes, the least used first. It reports whether there was one.
 func (u *user) followNotes(p *homelabv1.Plan) bool {
 	var best remediation.Way
-	for _, w := range waysOf(p) {
+	for _, w := range fixesOf(p) {
 		plainApply := w.Command == remediation.Apply && len(w.Args) == 0
 		if u.canTake(w) && !plainApply && (!best.Exists() || u.typed[w.String()] < u.typed[best.String()]) {
 			best = w
@@ -211,7 +211,7 @@ func (u *user) followNotes(p *homelabv1.Plan) bool {
 	}
 	for w := &best; w != nil; w = w.Next {
 		u.story = append(u.story, cmp.Or(w.Line(), w.Purpose))
-		if p := u.step(*w); p != nil && len(p.GetSteps()) == 0 && w.Command != remediation.Apply {
+		if p := u.applyFirstStep(*w); p != nil && len(p.GetSteps()) == 0 && w.Command != remediation.Apply {
 			u.refusal = p
 			u.followNotes(p)
 		}
@@ -226,8 +226,8 @@ func (u *user) canTake(w remediation.Way) bool {
 	return (planned && w.Command != remediation.NewCluster) || known
 }
 
-// take takes all steps of a fix, and reports whether the model knows them. A wait counts while time may still end a problem.
-func (u *user) take(w remediation.Way) bool {
+// applyFix takes all steps of a fix, and reports whether the model knows them. A wait counts while time may still end a problem.
+func (u *user) applyFix(w remediation.Way) bool {
 	if w.Kind == remediation.KindWait {
 		u.Pass(max(w.Until.Sub(u.Now), 0))
 		u.typed[w.Because]++
@@ -237,13 +237,13 @@ func (u *user) take(w remediation.Way) bool {
 		return false
 	}
 	for next := &w; next != nil; next = next.Next {
-		u.step(*next)
+		u.applyFirstStep(*next)
 	}
 	return true
 }
 
-// step takes the first step of a fix. It returns its plan, if it has one.
-func (u *user) step(w remediation.Way) *homelabv1.Plan {
+// applyFirstStep takes the first step of a fix. It returns its plan, if it has one.
+func (u *user) applyFirstStep(w remediation.Way) *homelabv1.Plan {
 	want, planned := plan.DesiredFor(u.Desired(), w)
 	switch destroyed := w.Flag("--destroy"); {
 	case w.Command == remediation.Resume:

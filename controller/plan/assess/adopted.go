@@ -15,9 +15,9 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// carriesOut reports whether apply makes a change of an adopted VM's hardware. Only the keys in the guest's own entry
+// appliesChange reports whether apply makes a change of an adopted VM's hardware. Only the keys in the guest's own entry
 // count, and a system disk only at scsi0.
-func (dr Drift) carriesOut(c *homelabv1.Change) bool {
+func (dr Drift) appliesChange(c *homelabv1.Change) bool {
 	key := setting.Parse(c).Key.TopLevel()
 	ofSystemDisk := key == "disk" || key == "backup"
 	return dr.g.Want.States(key) && (!ofSystemDisk || dr.g.VM.GetHardware().GetSystemDisk() != nil)
@@ -30,14 +30,14 @@ func (dr Drift) LeftOut() []blocker.Reason {
 		return nil
 	}
 
-	all := dr.systemDiskLeftOut()
+	all := dr.skippedSystemDiskChanges()
 	named := map[string]bool{}
 	for i, nic := range dr.g.VM.GetHardware().GetNics() {
 		if i >= len(want.NICs) {
 			break
 		}
 		if mac := want.NICs[i].MAC; mac != "" && !strings.EqualFold(mac, nic.GetMac()) {
-			all = append(all, blocker.Info(fmt.Sprintf("net%d.mac %s -> %s is not applied to an adopted VM", i, nic.GetMac(), mac)).With(dr.adoptAgain("change it in Proxmox")))
+			all = append(all, blocker.Info(fmt.Sprintf("net%d.mac %s -> %s is not applied to an adopted VM", i, nic.GetMac(), mac)).With(dr.readoptFix("change it in Proxmox")))
 		}
 
 		wanted := "dhcp"
@@ -47,7 +47,7 @@ func (dr Drift) LeftOut() []blocker.Reason {
 		if has := nic.GetAddress(); has != "" && has != wanted {
 			named[change.AddressOf(i)] = true
 			all = append(all, blocker.Info(fmt.Sprintf("%s %s -> %s is not applied to an adopted VM", change.AddressOf(i), has, wanted)).With(
-				dr.adoptAgain(fmt.Sprintf("change it in Proxmox (VM %d, Cloud-Init, IP Config) and restart the VM", dr.g.VM.GetVmid()))))
+				dr.readoptFix(fmt.Sprintf("change it in Proxmox (VM %d, Cloud-Init, IP Config) and restart the VM", dr.g.VM.GetVmid()))))
 		}
 	}
 
@@ -58,18 +58,18 @@ func (dr Drift) LeftOut() []blocker.Reason {
 	}
 	inGuest = slices.DeleteFunc(inGuest, func(name string) bool { return named[name] })
 	if len(inGuest) > 0 {
-		all = append(all, blocker.Info(strings.Join(inGuest, ", ")+": changed in the Spec, but not applied to an adopted VM").With(dr.adoptAgain("change the guest by hand or leave it as it is")))
+		all = append(all, blocker.Info(strings.Join(inGuest, ", ")+": changed in the Spec, but not applied to an adopted VM").With(dr.readoptFix("change the guest by hand or leave it as it is")))
 	}
 	return all
 }
 
-// adoptAgain returns the fix that changes an adopted VM by hand and records the change.
-func (dr Drift) adoptAgain(byHand string) remediation.Way {
+// readoptFix returns the fix that changes an adopted VM by hand and records the change.
+func (dr Drift) readoptFix(byHand string) remediation.Way {
 	return remediation.Manual(byHand).Then(remediation.Adopt, dr.g.Name, "-f", dr.st.File())
 }
 
-// systemDiskLeftOut describes the differences of a system disk that is not at scsi0.
-func (dr Drift) systemDiskLeftOut() []blocker.Reason {
+// skippedSystemDiskChanges describes the differences of a system disk that is not at scsi0.
+func (dr Drift) skippedSystemDiskChanges() []blocker.Reason {
 	g := dr.g
 	hw := dr.g.VM.GetHardware()
 	have := diskslot.SystemDiskOf(hw)

@@ -63,7 +63,7 @@ func (st *State) ReturnOf(host string, a records.Awaited) ReturnStatus {
 	}
 	for _, on := range st.Fleet.Order {
 		if vm := on.VMs[a.VMID]; vm != nil && (on == h || st.Fleet.SamePVE(on, h)) {
-			return returnOfVM(vm, a.Up, st.Now)
+			return returnStatusOf(vm, a.Up, st.Now)
 		}
 	}
 	if seconds, runs := h.Obs.GetUptimes().GetSeconds()[a.VMID]; runs {
@@ -73,7 +73,7 @@ func (st *State) ReturnOf(host string, a records.Awaited) ReturnStatus {
 	return ReturnStatus{Missing: exists || !fact.IsYes(h.Obs.GetClusterVmidsKnown())}
 }
 
-func returnOfVM(vm *homelabv1.VirtualMachine, up time.Duration, now time.Time) ReturnStatus {
+func returnStatusOf(vm *homelabv1.VirtualMachine, up time.Duration, now time.Time) ReturnStatus {
 	if vm.GetPower() != homelabv1.Power_POWER_RUNNING {
 		return ReturnStatus{Missing: StartsAtBoot(vm) || !fact.IsYes(vm.GetReadable())}
 	}

@@ -30,32 +30,32 @@ func claimCapacity(st *State, vmids *VMIDPool) *Capacity {
 	cp := &Capacity{VMIDs: vmids, st: st, account: capacity.New()}
 	ExpectOthers(cp.account, st.Desired.Others, st.Desired.Guests, st.Fleet.Hosts)
 	cp.reserveTemplates()
-	for turn := range lastTurn + 1 {
+	for turn := range lastClaimOrder + 1 {
 		for _, g := range st.Guests {
-			if turnOf(g) == turn {
-				cp.claimFor(g)
+			if claimOrder(g) == turn {
+				cp.reserveForGuest(g)
 			}
 		}
 	}
 	return cp
 }
 
-const lastTurn = 2
+const lastClaimOrder = 2
 
-// turnOf orders the claims, so that the names of guests that all fit do not matter. A standby takes no memory, and comes
+// claimOrder orders the claims, so that the names of guests that all fit do not matter. A standby takes no memory, and comes
 // first. A share is of what the others leave.
-func turnOf(g *Guest) int {
+func claimOrder(g *Guest) int {
 	switch {
 	case g.Want.Memory.Percent > 0 && g.Record.MemoryBytes == 0:
-		return lastTurn
+		return lastClaimOrder
 	case TakesMemory(g.Want):
 		return 1
 	}
 	return 0
 }
 
-// claimFor reserves for one guest. A guest that is only waiting keeps its reservation; a refused one has none.
-func (cp *Capacity) claimFor(g *Guest) {
+// reserveForGuest reserves for one guest. A guest that is only waiting keeps its reservation; a refused one has none.
+func (cp *Capacity) reserveForGuest(g *Guest) {
 	if g.Host == nil || g.Host.Obs == nil {
 		return
 	}
@@ -110,7 +110,7 @@ func (cp *Capacity) checkNewVM(g *Guest, freed capacity.StorageBytes, f *blocker
 	checkCloudInit(g, f)
 	f.Add(MayMount(g))
 	CheckProcessor(cp.st, g, f)
-	cp.checkStorages(g, cp.roomForNewVM(g), freed, f)
+	cp.checkStorages(g, cp.spaceNeededByNewVM(g), freed, f)
 	return cp.checkMemory(g, f)
 }
 
@@ -152,7 +152,7 @@ func (cp *Capacity) CheckMigration(r *Migration, f *blocker.Reasons) {
 		f.Unknown("the storages of %s or %s are unknown", g.Host.Name, next.Host.Name)
 		return
 	}
-	here, there := r.room()
+	here, there := r.spaceNeeded()
 	for _, name := range slices.Sorted(maps.Keys(there)) {
 		checkStorage(cp.st, next.Host, name, kindOf(next.Host, name), f)
 	}
@@ -165,6 +165,6 @@ func (cp *Capacity) ReserveMigration(r *Migration) {
 	if space.Counted(r.g.VM) {
 		cp.account.TakeMemory(r.g.Target, capacity.Memory{Needs: max(r.g.VM.GetMemoryBytes(), r.g.Want.Memory.Bytes)})
 	}
-	_, there := r.room()
+	_, there := r.spaceNeeded()
 	cp.account.Take(r.g.Target, there)
 }

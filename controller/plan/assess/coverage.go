@@ -71,7 +71,7 @@ func judgeCoverage(st *State, v records.Volume, s *homelabv1.VolumeStatus) {
 	case len(found.proven) > 0:
 		s.Coverage = homelabv1.Coverage_COVERAGE_BACKED_UP
 		s.Backup = found.proven[0]
-		s.Stopped = found.doubt == "" && !s.GetLost() && haveStopped(found.proven)
+		s.Stopped = found.doubt == "" && !s.GetLost() && haveBackupsStopped(found.proven)
 		if i := slices.IndexFunc(found.proven, func(b *homelabv1.VolumeBackup) bool { return !b.GetSameHost() }); i > 0 {
 			s.OffHost = found.proven[i]
 		}
@@ -179,8 +179,8 @@ func describeBackup(st *State, a *homelabv1.Archive, list records.ArchiveList, h
 	return b
 }
 
-// haveStopped reports whether the last three backups on the newest one's storage were regular, and two more are overdue.
-func haveStopped(backups []*homelabv1.VolumeBackup) bool {
+// haveBackupsStopped reports whether the last three backups on the newest one's storage were regular, and two more are overdue.
+func haveBackupsStopped(backups []*homelabv1.VolumeBackup) bool {
 	const shortest = 30 * time.Minute
 	const weekend = 36 * time.Hour // added to two days, this covers a job that runs on weekdays
 

@@ -35,7 +35,7 @@ func (st *State) CheckDeclaration(g *Guest) blocker.Reason {
 	name := in.GetNodeName()
 	node := st.nodeAt(g)
 
-	switch other := st.otherSpecWith(in.GetCaHash()); {
+	switch other := st.otherSpecWithCA(in.GetCaHash()); {
 	case node != nil && (node.GetName() == name || fact.IsYes(node.GetReady())):
 		name = node.GetName()
 		role = k3s.Agent
@@ -85,8 +85,8 @@ func (st *State) nodeAt(g *Guest) (found *homelabv1.Node) {
 	return found
 }
 
-// otherSpecWith returns the name of the other Spec whose cluster has that CA, or "".
-func (st *State) otherSpecWith(caHash string) string {
+// otherSpecWithCA returns the name of the other Spec whose cluster has that CA, or "".
+func (st *State) otherSpecWithCA(caHash string) string {
 	for _, other := range st.Desired.Others {
 		if caHash != "" && other.CAHash == caHash && caHash != st.Desired.Cluster.GetCaHash() {
 			return other.Spec.Name

@@ -17,11 +17,11 @@ func (st *State) Deletes(name string) bool {
 		return op.Is(OpDelete) && op.Names(name)
 	}
 	_, named := st.Desired.Delete[name]
-	return (named || st.Desired.Prune) && !st.Desired.HealOnly && st.unwanted(name)
+	return (named || st.Desired.Prune) && !st.Desired.HealOnly && st.isUnwanted(name)
 }
 
-// unwanted reports whether a name is that of a guest which neither this nor another Spec needs.
-func (st *State) unwanted(name string) bool {
+// isUnwanted reports whether a name is that of a guest which neither this nor another Spec needs.
+func (st *State) isUnwanted(name string) bool {
 	return st.Spec.Guests[name] == nil && !st.Desired.OfOthers[name] && !IsAuxiliaryVM(name) && !st.formerNames[name]
 }
 
@@ -38,7 +38,7 @@ func (st *State) Deletions() []*Guest {
 	var others, servers []*Guest
 	for _, name := range slices.Compact(names) {
 		switch g := st.Guest(name); {
-		case st.vanished(g) && !g.Record.Joined && len(st.Work.Intents[name]) == 0: // only its placeholder VM or its retained disk remains
+		case st.hasVanished(g) && !g.Record.Joined && len(st.Work.Intents[name]) == 0: // only its placeholder VM or its retained disk remains
 		case g.Want.IsServer():
 			servers = append(servers, g)
 		default:
@@ -48,8 +48,8 @@ func (st *State) Deletions() []*Guest {
 	return append(others, servers...)
 }
 
-// vanished reports whether the record says that a dropped guest has no VM, and no host shows one.
-func (st *State) vanished(g *Guest) bool {
+// hasVanished reports whether the record says that a dropped guest has no VM, and no host shows one.
+func (st *State) hasVanished(g *Guest) bool {
 	return len(st.Fleet.Ours[g.Name]) == 0 && g.Record.Lifecycle().VM != records.HasVM
 }
 
@@ -64,7 +64,7 @@ func compareNumbered(a, b string) int {
 func (st *State) ObsoleteRecords() (guests []*Guest) {
 	for _, name := range st.left {
 		r := st.Desired.Guests[name]
-		if deleted := r.Lifecycle().VM == records.VMDeleted || st.Deletes(name); r.UUID == "" || !st.unwanted(name) || !deleted {
+		if deleted := r.Lifecycle().VM == records.VMDeleted || st.Deletes(name); r.UUID == "" || !st.isUnwanted(name) || !deleted {
 			continue
 		}
 

@@ -48,8 +48,8 @@ func hasPCI(o *homelabv1.Observation, address string) bool {
 	return slices.ContainsFunc(o.GetPciDevices(), func(there string) bool { return there == address || strings.HasPrefix(there, address+".") })
 }
 
-// unplugged reports whether a host lacks a USB device. A port may be empty.
-func unplugged(o *homelabv1.Observation, address string) bool {
+// isUnplugged reports whether a host lacks a USB device. A port may be empty.
+func isUnplugged(o *homelabv1.Observation, address string) bool {
 	isPort := strings.Contains(address, "-")
 	return !isPort && !slices.Contains(o.GetUsbDevices(), address)
 }
@@ -66,7 +66,7 @@ func MissingDevices(o *homelabv1.Observation, g *spec.Guest) (all []string) {
 			all = append(all, "mapping "+name+" has no device there")
 		}
 		for _, a := range spec.DeviceAddresses(d) {
-			if (kind == "pci" && !hasPCI(o, a)) || (kind == "usb" && unplugged(o, a)) {
+			if (kind == "pci" && !hasPCI(o, a)) || (kind == "usb" && isUnplugged(o, a)) {
 				all = append(all, "the host has no "+strings.ToUpper(kind)+" device "+a)
 			}
 		}
@@ -119,7 +119,7 @@ func checkHookScript(st *State, g *Guest, f *blocker.Reasons) {
 func UnpluggedUSB(g *Guest) (ids []string) {
 	for _, d := range g.Want.USB {
 		for _, a := range spec.DeviceAddresses(d) {
-			if unplugged(g.Host.Obs, a) {
+			if isUnplugged(g.Host.Obs, a) {
 				ids = append(ids, a)
 			}
 		}

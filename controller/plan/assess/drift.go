@@ -26,12 +26,12 @@ func (st *State) Drift(g *Guest) Drift { return Drift{st, g} }
 
 // Hardware returns the VM settings that differ.
 func (dr Drift) Hardware() []*homelabv1.Change {
-	return slices.DeleteFunc(dr.differences(), func(c *homelabv1.Change) bool { return dr.g.Adopted() && !dr.carriesOut(c) })
+	return slices.DeleteFunc(dr.differences(), func(c *homelabv1.Change) bool { return dr.g.Adopted() && !dr.appliesChange(c) })
 }
 
 func (dr Drift) differences() []*homelabv1.Change {
 	all := dr.differencesTo(dr.g.VM.GetHardware())
-	reverted := dr.revertible()
+	reverted := dr.revertibleSettings()
 	for _, c := range all {
 		if reverted[settingGroup(c)] {
 			c.From = cmp.Or(c.GetFrom(), "none") + " (pending)"
@@ -41,8 +41,8 @@ func (dr Drift) differences() []*homelabv1.Change {
 	return all
 }
 
-// revertible returns the settings that differ from the Spec only by a change that is pending in Proxmox.
-func (dr Drift) revertible() map[string]bool {
+// revertibleSettings returns the settings that differ from the Spec only by a change that is pending in Proxmox.
+func (dr Drift) revertibleSettings() map[string]bool {
 	running := dr.g.VM.GetRunningHardware()
 	if running == nil || !dr.g.NotStopped() {
 		return nil
@@ -133,7 +133,7 @@ func (dr Drift) Pending() (ofSpec, others string) {
 	}
 
 	var names, rest []string
-	reverted := dr.revertible()
+	reverted := dr.revertibleSettings()
 	for _, key := range dr.g.VM.GetPending() {
 		switch name := change.OfSpec(key, dr.g.Want); {
 		case name == "" || dr.g.Adopted():

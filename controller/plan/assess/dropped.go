@@ -15,7 +15,7 @@ import (
 
 // A dropped guest is a guest of ours that the Spec no longer names. An apply deletes it only on request (deletions.go).
 
-func leftTheSpec(st *State) (names []string) {
+func droppedGuestNames(st *State) (names []string) {
 	for name := range st.Desired.Guests {
 		if st.Spec.Guests[name] == nil {
 			names = append(names, name)
@@ -53,7 +53,7 @@ func droppedGuest(st *State, name string) *Guest {
 	g.Host = st.Fleet.Hosts[g.Want.Host]
 	findLost(st, g)
 	findPlaceholder(st, g)
-	classify(st, g)
+	classifyGuest(st, g)
 	if r.Stale || (!r.Made && !g.Adopted()) {
 		g.assumeDataDisks()
 	}

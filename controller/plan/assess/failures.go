@@ -28,7 +28,7 @@ func countFailures(st *State) (f Failures) {
 			continue
 		}
 		f.Guests++
-		if failed(g) {
+		if hasFailed(g) {
 			f.Unhealthy = append(f.Unhealthy, g.Name)
 		}
 	}
@@ -45,16 +45,16 @@ func countFailures(st *State) (f Failures) {
 	return f
 }
 
-func unhealthyMembers(st *State) []*Guest {
+func unhealthyNodes(st *State) []*Guest {
 	return slices.DeleteFunc(slices.Clone(st.Guests), func(g *Guest) bool {
 		counts := g.Want.IsK3sNode() && g.Record.Joined && g.HostInService()
 		return !counts || g.Condition.Health == Healthy
 	})
 }
 
-// failed reports whether a guest shows a fault now, or showed one when it was last observed. A guest that
+// hasFailed reports whether a guest shows a fault now, or showed one when it was last observed. A guest that
 // was healthy before its host became unreachable does not count, because the host does.
-func failed(g *Guest) bool {
+func hasFailed(g *Guest) bool {
 	switch c := g.Condition; c.Health {
 	case Unhealthy:
 		return isFault(g, c.Signal)
@@ -80,7 +80,7 @@ func (g *Guest) everAnswered() bool {
 	if g.VM == nil {
 		return slices.ContainsFunc(g.History, func(s Symptom) bool { return s.Signal == SignalWell })
 	}
-	return g.healthyAfter(time.Time{})
+	return g.wasHealthyAfter(time.Time{})
 }
 
 // MaxAttempts is how often a repair is tried before a person must decide.

@@ -29,7 +29,7 @@ type Finding struct {
 // UnfinishedRestore returns the snapshot whose restore has begun and not ended, or "".
 func (st *State) UnfinishedRestore() string {
 	name := cmp.Or(st.Desired.GivenUpFor, st.Desired.Cluster.GetRestoring())
-	if r := st.Desired.Cluster; name == "" && (r.GetCaHash() == "" || st.dataOnlyInSnapshot()) { // the first server does not have the data yet
+	if r := st.Desired.Cluster; name == "" && (r.GetCaHash() == "" || st.isDataOnlyInSnapshot()) { // the first server does not have the data yet
 		return r.GetRestoration().GetSnapshot().GetName()
 	}
 	return name
@@ -50,14 +50,14 @@ func (st *State) Findings() []Finding {
 		return f.all
 	}
 
-	f.unanswered()
-	f.quorum()
-	f.members()
-	f.nodes()
+	f.reportUnanswered()
+	f.reportQuorum()
+	f.reportEtcdMembers()
+	f.reportNodes()
 	if nodes := st.Cluster.WithoutCNI; len(nodes) > 0 {
 		f.add("no-cni", "", "", true, "no CNI runs on %s, so pods there get no network; %s", blocker.JoinFirst(nodes, 3), AddCNI)
 	}
-	f.servers()
+	f.reportServers()
 
 	for _, g := range st.Guests {
 		if g.InTakeover() {
@@ -85,16 +85,16 @@ type finder struct {
 	all []Finding
 }
 
-// onEnabledHost reports whether the Spec uses the guest's host.
-func onEnabledHost(g *Guest) bool { return g.Host != nil && g.Host.Want.Enabled }
+// isOnEnabledHost reports whether the Spec uses the guest's host.
+func isOnEnabledHost(g *Guest) bool { return g.Host != nil && g.Host.Want.Enabled }
 
 func (f *finder) add(kind, guest, name string, bad bool, format string, args ...any) {
 	text := f.Advise(remediation.Textf(format, args...))
 	f.all = append(f.all, Finding{Kind: kind, Guest: guest, Name: name, Bad: bad, Text: text.Words, Ways: text.Ways})
 }
 
-// unanswered reports the parts of the cluster that could not be asked.
-func (f *finder) unanswered() {
+// reportUnanswered reports the parts of the cluster that could not be asked.
+func (f *finder) reportUnanswered() {
 	c := f.Cluster
 	switch {
 	case !fact.IsYes(c.API) && (f.ClusterExists || f.InRecreation != nil):
@@ -107,13 +107,13 @@ func (f *finder) unanswered() {
 		return
 	}
 	for _, g := range f.Servers {
-		if onEnabledHost(g) && g.Look == nil && g.Condition.Reason != "" {
+		if isOnEnabledHost(g) && g.Look == nil && g.Condition.Reason != "" {
 			f.add("unknown", g.Name, "", true, "the server could not be checked: %s", g.Condition.Text(f.Now))
 		}
 	}
 }
 
-func (f *finder) quorum() {
+func (f *finder) reportQuorum() {
 	c := f.Cluster
 	if !fact.IsYes(c.Etcd) || c.Voters == 0 {
 		return
@@ -129,7 +129,7 @@ func (f *finder) quorum() {
 	}
 }
 
-func (f *finder) members() {
+func (f *finder) reportEtcdMembers() {
 	for _, e := range f.Cluster.Members {
 		g := f.guestOf(e)
 		switch {
@@ -154,18 +154,18 @@ func (f *finder) members() {
 func (f *finder) guestOf(e *homelabv1.EtcdMember) *Guest {
 	for _, g := range f.Guests {
 		roleUnproven := g.Want.IsAgent() && g.VM != nil && !g.Record.Made && !g.Record.Joined // its record was lost
-		if (g.Want.IsServer() || roleUnproven) && f.lastMember(g, g.Member()).Owns(e) {
+		if (g.Want.IsServer() || roleUnproven) && f.withLastNodeName(g, g.Member()).Owns(e) {
 			return g
 		}
 	}
 	return nil
 }
 
-func (f *finder) nodes() {
+func (f *finder) reportNodes() {
 	byNode := map[string]*Guest{}
 	for _, g := range f.Guests {
 		if g.Want.K3s != nil {
-			byNode[f.lastMember(g, g.Member()).Node] = g
+			byNode[f.withLastNodeName(g, g.Member()).Node] = g
 		}
 		if ownsVIP(f.State, g) {
 			f.add("address", g.Name, g.Want.NodeName(), true, "%s has %s, which is also k3s.endpoint.vip; %s", g.Name, f.Spec.K3s.VIP, f.OtherVIP())
@@ -176,7 +176,7 @@ func (f *finder) nodes() {
 		g := byNode[n.GetName()]
 		if g == nil {
 			dropped := f.DroppedWithNode(n.GetName())
-			text := remediation.Textf("belongs to no guest of the Spec%v", ghostAdvice(n))
+			text := remediation.Textf("belongs to no guest of the Spec%v", orphanNodeAdvice(n))
 			if dropped != "" {
 				text = remediation.Textf("belongs to %s, which is no longer in the Spec but is not deleted yet", dropped)
 			}
@@ -215,7 +215,7 @@ func (f *finder) nodes() {
 		if s := g.Condition.Signal; s == SignalOldData || s == SignalOtherData {
 			why := blocker.Refused(g.Condition.Reason).With(f.UnusableData(g).Ways(g.Name)...)
 			f.add("not-member", g.Name, g.Want.NodeName(), true, "%v", remediation.Text{Words: why.Line(), Ways: why.Ways()})
-		} else if g.Want.IsK3sNode() && onEnabledHost(g) && f.Cluster.Node(g.Want.NodeName()) == nil && g.VM != nil {
+		} else if g.Want.IsK3sNode() && isOnEnabledHost(g) && f.Cluster.Node(g.Want.NodeName()) == nil && g.VM != nil {
 			f.add("not-member", g.Name, g.Want.NodeName(), true, "the guest is not a node of the cluster; %s", remediation.Join.To("to join it", g.Name))
 		}
 	}
@@ -228,8 +228,8 @@ func roleWord(server bool) string {
 	return "a worker"
 }
 
-// servers checks the servers' tokens, the names in their certificates, and the flags that they must share.
-func (f *finder) servers() {
+// reportServers checks the servers' tokens, the names in their certificates, and the flags that they must share.
+func (f *finder) reportServers() {
 	configs := map[string]map[string]string{}
 	names := map[string]string{}
 	var oldToken []string
@@ -247,7 +247,7 @@ func (f *finder) servers() {
 		}
 		if list := k.GetServingNames(); len(list) > 0 {
 			names[g.Name] = strings.Join(list, " ")
-			f.certificate(g, list)
+			f.reportCertificateNames(g, list)
 		}
 	}
 
@@ -260,11 +260,11 @@ func (f *finder) servers() {
 			configs[n.GetName()] = k3s.Settings(text)
 		}
 	}
-	f.sharedFlags(configs)
+	f.reportSharedFlags(configs)
 }
 
-// sharedFlags reports the flags that must be equal on all servers, and are not. configs has the flags by server.
-func (f *finder) sharedFlags(configs map[string]map[string]string) {
+// reportSharedFlags reports the flags that must be equal on all servers, and are not. configs has the flags by server.
+func (f *finder) reportSharedFlags(configs map[string]map[string]string) {
 	keys := map[string]bool{}
 	for _, flags := range configs {
 		for key := range flags {
@@ -301,8 +301,8 @@ func serversByValue(configs map[string]map[string]string, key string) map[string
 	return servers
 }
 
-// certificate reports the names that a server's certificate lacks.
-func (f *finder) certificate(g *Guest, has []string) {
+// reportCertificateNames reports the names that a server's certificate lacks.
+func (f *finder) reportCertificateNames(g *Guest, has []string) {
 	var wanted []string
 	if e := f.Spec.K3s.Endpoint; e != "" {
 		wanted = append(wanted, e)
@@ -326,9 +326,9 @@ func (f *finder) certificate(g *Guest, has []string) {
 	}
 }
 
-// ghostAdvice says how to remove a Node that has no machine, as after the restore of an older snapshot. k3s then
+// orphanNodeAdvice says how to remove a Node that has no machine, as after the restore of an older snapshot. k3s then
 // removes its etcd member too.
-func ghostAdvice(n *homelabv1.Node) remediation.Text {
+func orphanNodeAdvice(n *homelabv1.Node) remediation.Text {
 	if fact.IsYes(n.GetReady()) {
 		return remediation.Text{}
 	}

@@ -44,18 +44,18 @@ func (st *State) OtherAddressOwner(a netip.Addr) string {
 		inventory.EachAddress(hosts, func(a netip.Addr, m inventory.Machine) { st.machines[a] = append(st.machines[a], m) })
 	}
 
-	if owner := st.addressOfOther(a); owner != "" {
+	if owner := st.addressOwnerInOtherSpec(a); owner != "" {
 		return owner
 	}
 	for _, m := range st.machines[a] {
-		if !st.ofThisSpec(&homelabv1.VirtualMachine{Vmid: m.Guest.GetVmid(), Uuid: m.Guest.GetUuid(), Mark: m.Guest.GetMark()}) {
+		if !st.belongsToThisSpec(&homelabv1.VirtualMachine{Vmid: m.Guest.GetVmid(), Uuid: m.Guest.GetUuid(), Mark: m.Guest.GetMark()}) {
 			return m.String()
 		}
 	}
 
 	mac, answers := st.Desired.Answering[a]
 	isOurs := func(vm *homelabv1.VirtualMachine) bool {
-		return slices.ContainsFunc(vm.GetMacs(), func(own string) bool { return strings.EqualFold(own, mac) }) && st.ofThisSpec(vm)
+		return slices.ContainsFunc(vm.GetMacs(), func(own string) bool { return strings.EqualFold(own, mac) }) && st.belongsToThisSpec(vm)
 	}
 	hasOurs := func(h *inventory.Host) bool { return slices.ContainsFunc(h.Seen.Observation.GetVms(), isOurs) }
 	if !answers || slices.ContainsFunc(st.Fleet.Order, hasOurs) {
@@ -64,8 +64,8 @@ func (st *State) OtherAddressOwner(a netip.Addr) string {
 	return "the machine with MAC " + mac
 }
 
-// ofThisSpec reports whether a VM is or was a guest of this Spec. Other rules keep the addresses of those apart.
-func (st *State) ofThisSpec(vm *homelabv1.VirtualMachine) bool {
+// belongsToThisSpec reports whether a VM is or was a guest of this Spec. Other rules keep the addresses of those apart.
+func (st *State) belongsToThisSpec(vm *homelabv1.VirtualMachine) bool {
 	claimed, err := mark.Parse(vm.GetMark())
 	if err != nil || st.Desired.VerifyMark == nil || st.Desired.OfOthers[claimed.Guest] {
 		return false

@@ -81,7 +81,7 @@ func specGuest(st *State, name string) *Guest {
 
 	findLost(st, g)
 	findPlaceholder(st, g)
-	classify(st, g)
+	classifyGuest(st, g)
 	if op := st.Desired.Operation; g.Record.Stale && (op.Deletes() || op.Recreates()) {
 		g.assumeDataDisks()
 	}

@@ -110,7 +110,7 @@ func judgeHealth(st *State, g *Guest) Condition {
 		return c
 	}
 
-	seen, blind := sense(st, g)
+	seen, blind := detectSymptoms(st, g)
 	for _, s := range seen {
 		if s.Signal != SignalWell && s.Signal != SignalK3sDown && s.Signal != SignalNotReady {
 			return judgeSignal(st, g, s)
@@ -125,23 +125,23 @@ func judgeHealth(st *State, g *Guest) Condition {
 			return c
 		}
 	}
-	return judgeMember(st, g, seen)
+	return judgeNode(st, g, seen)
 }
 
 // hadFault reports whether a running guest last showed one of the signals that could not be checked now, and has no boot to excuse it.
 func hadFault(st *State, g *Guest, blind []Signal) bool {
-	if why, _ := grace(st, g); why != "" || g.VM.GetPower() != homelabv1.Power_POWER_RUNNING || !slices.Contains(blind, SignalSilent) {
+	if why, _ := bootGrace(st, g); why != "" || g.VM.GetPower() != homelabv1.Power_POWER_RUNNING || !slices.Contains(blind, SignalSilent) {
 		return false
 	}
 	return slices.ContainsFunc(blind, func(s Signal) bool {
-		was, ok := g.History.of(s, g.VM.GetUuid())
-		return ok && bootsUntil(st, g, was.Since).IsZero()
+		was, ok := g.History.symptomOf(s, g.VM.GetUuid())
+		return ok && bootDeadline(st, g, was.Since).IsZero()
 	})
 }
 
-// grace says why an unreachable guest counts as booting and not as unhealthy, and until when. It returns "" if
+// bootGrace says why an unreachable guest counts as booting and not as unhealthy, and until when. It returns "" if
 // there is no such reason.
-func grace(st *State, g *Guest) (why string, until time.Time) {
+func bootGrace(st *State, g *Guest) (why string, until time.Time) {
 	h := g.Host
 	switch {
 	case h.JustBooted():
@@ -158,11 +158,11 @@ func grace(st *State, g *Guest) (why string, until time.Time) {
 func failedAfterBoot(st *State, g *Guest) bool {
 	o := g.Host.Obs
 	boot := st.Now.Add(-time.Duration(o.GetUptimeSeconds()) * time.Second)
-	return g.healthyAfter(g.lastStart(boot)) && !fact.IsYes(o.GetShuttingDown()) && len(g.VM.GetTasks()) == 0
+	return g.wasHealthyAfter(g.lastStart(boot)) && !fact.IsYes(o.GetShuttingDown()) && len(g.VM.GetTasks()) == 0
 }
 
-// bootLimit returns how long the guest may take to boot. Its agent may add time to the Spec's limit.
-func (g *Guest) bootLimit() time.Duration {
+// bootTimeout returns how long the guest may take to boot. Its agent may add time to the Spec's limit.
+func (g *Guest) bootTimeout() time.Duration {
 	return g.Want.Timeouts.Boot + g.Look.GetExtraBootTime().AsDuration()
 }
 
@@ -179,11 +179,11 @@ func (g *Guest) lastStart(otherwise time.Time) time.Time {
 	return started
 }
 
-// bootsUntil returns until when a started or reset guest may still be booting, or zero if that time is
+// bootDeadline returns until when a started or reset guest may still be booting, or zero if that time is
 // over. If the start is unknown, the time counts from when the guest stopped responding.
-func bootsUntil(st *State, g *Guest, silent time.Time) time.Time {
+func bootDeadline(st *State, g *Guest, silent time.Time) time.Time {
 	started := g.lastStart(silent)
-	if until := started.Add(g.bootLimit()); until.After(st.Now) && !g.healthyAfter(started) {
+	if until := started.Add(g.bootTimeout()); until.After(st.Now) && !g.wasHealthyAfter(started) {
 		return until
 	}
 	return time.Time{}
@@ -195,7 +195,7 @@ func (g *Guest) ReadyBy() time.Time {
 	if at.IsZero() || g.Situation != Booted {
 		return time.Time{}
 	}
-	return at.Add(g.bootLimit())
+	return at.Add(g.bootTimeout())
 }
 
 const waitingForSSH = "waiting for SSH"
@@ -203,7 +203,7 @@ const waitingForSSH = "waiting for SSH"
 // awaitsSSH reports whether SSH does not answer in a guest that may still be booting. Its error is normal then.
 func awaitsSSH(st *State, g *Guest) bool {
 	why := g.Look.GetSshWhy()
-	return (why == sshRefused || sshSilent(why)) && !bootsUntil(st, g, st.Now).IsZero()
+	return (why == sshRefused || isSSHUnreachable(why)) && !bootDeadline(st, g, st.Now).IsZero()
 }
 
 // BootWait says why a guest does not count as booted, or returns "".
@@ -222,7 +222,7 @@ func judgeSignal(st *State, g *Guest, s Symptom) Condition {
 		waits = waitingForSSH
 	}
 
-	switch why, until := grace(st, g); {
+	switch why, until := bootGrace(st, g); {
 	case why == "":
 	case failedAfterBoot(st, g):
 		c.DueAt = until // a host that starts all its guests may be too busy to answer, so the repair still waits
@@ -235,13 +235,13 @@ func judgeSignal(st *State, g *Guest, s Symptom) Condition {
 	case SignalStopped, SignalPaused, SignalIOError, SignalInternalError, SignalPanicked:
 		c.Due = true
 	case SignalSilent:
-		if until := bootsUntil(st, g, c.Since); !until.IsZero() {
+		if until := bootDeadline(st, g, c.Since); !until.IsZero() {
 			return Condition{Health: Booting, Reason: waits, Until: until}
 		}
 
-		heard, lag := heardByCluster(st, g)
+		heard, lag := clusterContact(st, g)
 		if st.CordonedByOthers(g) {
-			lag = max(lag, g.bootLimit()) // kured cordons a Node and then reboots it, which Proxmox does not show
+			lag = max(lag, g.bootTimeout()) // kured cordons a Node and then reboots it, which Proxmox does not show
 		}
 		c.DueAt = c.Since.Add(max(g.Want.Timeouts.UnwellAfter, lag))
 		c.Due = !st.Now.Before(c.DueAt)
@@ -252,7 +252,7 @@ func judgeSignal(st *State, g *Guest, s Symptom) Condition {
 			c.parts.evidence = human.Join(", ", s.parts.evidence, "but "+heard)
 		}
 	case SignalSSHRefused, SignalWrongMachine: // normal until sshd runs and has its host key
-		if until := bootsUntil(st, g, c.Since); !until.IsZero() && g.VM.GetProcessStarted() != nil {
+		if until := bootDeadline(st, g, c.Since); !until.IsZero() && g.VM.GetProcessStarted() != nil {
 			return Condition{Health: Booting, Reason: waits, Until: until}
 		}
 	default: // only shown
@@ -260,9 +260,9 @@ func judgeSignal(st *State, g *Guest, s Symptom) Condition {
 	return c
 }
 
-// heardByCluster says which part of the cluster still hears from a guest that its host cannot reach, or
+// clusterContact says which part of the cluster still hears from a guest that its host cannot reach, or
 // returns "". Then only the network between host and guest is broken. lag is how old that evidence may be.
-func heardByCluster(st *State, g *Guest) (who string, lag time.Duration) {
+func clusterContact(st *State, g *Guest) (who string, lag time.Duration) {
 	if !g.Want.IsK3sNode() || st.Spec.K3s == nil || st.Cluster.Split != "" {
 		return "", 0
 	}
@@ -282,7 +282,7 @@ const nodeLag = time.Minute
 // guest's membership decides.
 func judgeBooting(st *State, g *Guest) (c Condition, final bool) {
 	waits := st.BootWait(g)
-	why, until := grace(st, g)
+	why, until := bootGrace(st, g)
 
 	switch {
 	case g.VM.GetPower() != homelabv1.Power_POWER_RUNNING:
@@ -301,7 +301,7 @@ func judgeBooting(st *State, g *Guest) (c Condition, final bool) {
 		if waits == "" {
 			waits = "not booted"
 		}
-		if until := bootsUntil(st, g, st.Now); !until.IsZero() {
+		if until := bootDeadline(st, g, st.Now); !until.IsZero() {
 			return Condition{Health: Booting, Reason: waits, Until: until}, true
 		}
 		return Condition{Health: Unhealthy, Reason: waits}, true
@@ -326,10 +326,10 @@ func PartlySilent(st *State, g *Guest) blocker.Reason {
 	case lacksGuestAgent(st, g):
 		return blocker.Warning(strings.TrimSpace("qemu-guest-agent is not installed yet, and the guest keeps trying\n" + g.Look.GetGuestAgentFailure())).With(
 			remediation.InGuest(g.Name, "to see why", "journalctl -u hl-guest-agent"))
-	case g.Look == nil || g.NeverBooted() || justStarted(st, g): // the observation may be a few seconds old
+	case g.Look == nil || g.NeverBooted() || hasJustStarted(st, g): // the observation may be a few seconds old
 	case fact.IsYes(g.Look.GetBooted()) && fact.IsNo(g.Look.GetGuestAgent()) && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING:
 		return blocker.Warning("the QEMU guest agent does not respond, but SSH does" + blocker.Because(g.Look.GetGuestAgent()))
-	case fact.IsNo(g.Look.GetSsh()) && sshSilent(g.Look.GetSshWhy()) && fact.IsYes(g.VM.GetGuestAgent()):
+	case fact.IsNo(g.Look.GetSsh()) && isSSHUnreachable(g.Look.GetSshWhy()) && fact.IsYes(g.VM.GetGuestAgent()):
 		return blocker.Warning("SSH does not respond, but the QEMU guest agent does" + blocker.Because(g.Look.GetSsh()))
 	}
 	return blocker.Reason{}
@@ -338,17 +338,17 @@ func PartlySilent(st *State, g *Guest) blocker.Reason {
 // lacksGuestAgent reports whether the installation of a booted guest's guest agent has failed, or takes long.
 func lacksGuestAgent(st *State, g *Guest) bool {
 	pending := g.Look.GetInstallsGuestAgent() && fact.IsYes(g.Look.GetBooted()) && !fact.IsYes(g.Look.GetGuestAgent())
-	return pending && (g.Look.GetGuestAgentFailure() != "" || !justStarted(st, g))
+	return pending && (g.Look.GetGuestAgentFailure() != "" || !hasJustStarted(st, g))
 }
 
-// justStarted reports whether the guest's process is too young for a missing response to count.
-func justStarted(st *State, g *Guest) bool {
+// hasJustStarted reports whether the guest's process is too young for a missing response to count.
+func hasJustStarted(st *State, g *Guest) bool {
 	at := g.Host.Time(g.VM.GetProcessStarted())
 	return !at.IsZero() && st.Now.Sub(at) < g.Want.Timeouts.UnwellAfter
 }
 
-// judgeMember judges a booted guest by its membership in the cluster.
-func judgeMember(st *State, g *Guest, seen []Symptom) Condition {
+// judgeNode judges a booted guest by its membership in the cluster.
+func judgeNode(st *State, g *Guest, seen []Symptom) Condition {
 	doubt := PartlySilent(st, g)
 	if doubt.Blocks() && st.LateOnce(g) {
 		doubt = doubt.As(blocker.Info)
@@ -379,7 +379,7 @@ func judgeMember(st *State, g *Guest, seen []Symptom) Condition {
 		return c
 	}
 
-	if grace, until := grace(st, g); grace != "" {
+	if grace, until := bootGrace(st, g); grace != "" {
 		return Condition{Health: Booting, Reason: why, Until: until}
 	}
 	if ofK3s < 0 {
@@ -393,7 +393,7 @@ func judgeMember(st *State, g *Guest, seen []Symptom) Condition {
 	c.parts = s.parts
 
 	from := c.Since
-	if up := g.lastStart(time.Time{}).Add(g.bootLimit()); up.After(from) {
+	if up := g.lastStart(time.Time{}).Add(g.bootTimeout()); up.After(from) {
 		from = up // k3s can start only when the guest has booted
 	}
 	c.DueAt = from.Add(g.Want.Timeouts.Join)

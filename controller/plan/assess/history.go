@@ -25,8 +25,8 @@ type Symptom struct {
 // appear, so its Last is the time at which the guest was last healthy.
 type History []Symptom
 
-// of returns the symptom of a signal for the VM with that uuid.
-func (h History) of(s Signal, uuid string) (Symptom, bool) {
+// symptomOf returns the symptom of a signal for the VM with that uuid.
+func (h History) symptomOf(s Signal, uuid string) (Symptom, bool) {
 	i := slices.IndexFunc(h, func(x Symptom) bool { return x.Signal == s && x.UUID == uuid })
 	if i < 0 {
 		return Symptom{}, false
@@ -42,12 +42,12 @@ const maxGap = 90 * time.Second
 func (st *State) Track() map[string]History {
 	all := map[string]History{}
 	for _, g := range st.Guests {
-		if h := track(st, g); len(h) > 0 {
+		if h := updatedHistory(st, g); len(h) > 0 {
 			all[g.Name] = h
 		}
 	}
 	for _, name := range st.left {
-		s, ok := st.Desired.History[name].of(SignalFolders, st.Desired.Guests[name].UUID)
+		s, ok := st.Desired.History[name].symptomOf(SignalFolders, st.Desired.Guests[name].UUID)
 		if ok && st.Desired.Guests[name].Lifecycle().VM != records.VMDeleted {
 			all[name] = History{s}
 		}
@@ -55,20 +55,20 @@ func (st *State) Track() map[string]History {
 	return all
 }
 
-func track(st *State, g *Guest) History {
+func updatedHistory(st *State, g *Guest) History {
 	old := g.History
 	if g.VM == nil {
 		if g.Situation == Unseen || g.Situation == InFlight {
 			return slices.Clone(old)
 		}
-		if s, ok := old.of(SignalFolders, g.Record.UUID); ok && g.Situation != Absent {
+		if s, ok := old.symptomOf(SignalFolders, g.Record.UUID); ok && g.Situation != Absent {
 			return History{s}
 		}
 		return nil
 	}
 
 	uuid := g.VM.GetUuid()
-	now, blind := sense(st, g)
+	now, blind := detectSymptoms(st, g)
 	if isLate(st, g) {
 		now = append(now, Symptom{Signal: SignalLate})
 	}
@@ -84,7 +84,7 @@ func track(st *State, g *Guest) History {
 		if s.Since.IsZero() {
 			s.Since = st.Now
 		}
-		if was, ok := old.of(s.Signal, uuid); ok && st.Now.Sub(was.Last) <= maxGap {
+		if was, ok := old.symptomOf(s.Signal, uuid); ok && st.Now.Sub(was.Last) <= maxGap {
 			s.Since = was.Since
 		}
 		next = append(next, s)
@@ -94,7 +94,7 @@ func track(st *State, g *Guest) History {
 		if was.UUID != uuid {
 			continue
 		}
-		if _, still := next.of(was.Signal, uuid); !still && (was.Signal == SignalWell || slices.Contains(blind, was.Signal)) {
+		if _, still := next.symptomOf(was.Signal, uuid); !still && (was.Signal == SignalWell || slices.Contains(blind, was.Signal)) {
 			next = append(next, was)
 		}
 	}
@@ -110,7 +110,7 @@ func track(st *State, g *Guest) History {
 
 // signalSince returns the time since which a signal has been seen without a gap.
 func signalSince(st *State, g *Guest, s Symptom) time.Time {
-	if was, ok := g.History.of(s.Signal, g.VM.GetUuid()); ok && st.Now.Sub(was.Last) <= maxGap {
+	if was, ok := g.History.symptomOf(s.Signal, g.VM.GetUuid()); ok && st.Now.Sub(was.Last) <= maxGap {
 		return was.Since
 	}
 	if !s.Since.IsZero() {
@@ -119,11 +119,11 @@ func signalSince(st *State, g *Guest, s Symptom) time.Time {
 	return st.Now
 }
 
-// healthyAfter reports whether the guest was seen healthy after t.
-func (g *Guest) healthyAfter(t time.Time) bool {
+// wasHealthyAfter reports whether the guest was seen healthy after t.
+func (g *Guest) wasHealthyAfter(t time.Time) bool {
 	if g.FullyRecorded() && g.Record.ReadyAt.After(t) {
 		return true
 	}
-	well, ok := g.History.of(SignalWell, g.VM.GetUuid())
+	well, ok := g.History.symptomOf(SignalWell, g.VM.GetUuid())
 	return ok && well.Last.After(t)
 }

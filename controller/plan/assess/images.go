@@ -52,7 +52,7 @@ func imagesOf(st *State) *Images {
 
 	for name, c := range im.current {
 		followsList := c.Entry.Checksums != "" && c.Entry.SHA256 == "" && c.Entry.SHA512 == ""
-		if followsList && c.SHA256 != "" && im.onNoHost(c) {
+		if followsList && c.SHA256 != "" && im.isOnNoHost(c) {
 			// The sizes of the last build are the best estimate for the next.
 			im.gone[name] = &ImageChoice{Entry: c.Entry, Replaces: c.SHA256, Image: records.Image{Bytes: c.Bytes, VirtualBytes: c.VirtualBytes, UnpackedBytes: c.UnpackedBytes}}
 		}
@@ -73,8 +73,8 @@ func currentBuild(i *spec.Image, present records.Image, disk *homelabv1.Template
 // Rebuilt reports whether an image's template is another one than the one that was last copied.
 func (im *Images) Rebuilt(i *spec.Image) bool { return im.current[i.Name].Rebuilt }
 
-// onNoHost reports whether it is certain that no host has a build, as a file or as a template.
-func (im *Images) onNoHost(c *ImageChoice) bool {
+// isOnNoHost reports whether it is certain that no host has a build, as a file or as a template.
+func (im *Images) isOnNoHost(c *ImageChoice) bool {
 	template := mark.TemplateName(c.SHA256)
 	if im.copyOf(c.SHA256) != nil || len(im.st.Fleet.Ours[template]) > 0 || len(im.st.Work.Intents[template]) > 0 {
 		return false

@@ -102,8 +102,8 @@ func (st *State) CheckReproducible(g *Guest, how Reinstallation) blocker.Reason 
 func (st *State) checkLostSettings(g *Guest, how Reinstallation) blocker.Reason {
 	text, _ := st.settingsOf(g)
 	settings := k3s.ParseValues(cmp.Or(g.Installation().GetSettingsYaml(), text))
-	lines := slices.Concat(st.missingConfig(g, settings), st.missingOfNode(g, settings), st.missingFiles(g))
-	inexpressible := st.inexpressible(g, settings, how)
+	lines := slices.Concat(st.missingConfig(g, settings), st.missingNodeSettings(g, settings), st.missingFiles(g))
+	inexpressible := st.unsupportedSettings(g, settings, how)
 
 	var f blocker.Reasons
 	if len(lines) > 0 {
@@ -141,8 +141,8 @@ func (st *State) missingConfig(g *Guest, settings k3s.Values) (lines []string) {
 	return lines
 }
 
-// missingOfNode is missingConfig for labels, taints and the names in a server's certificate.
-func (st *State) missingOfNode(g *Guest, settings k3s.Values) (lines []string) {
+// missingNodeSettings is missingConfig for labels, taints and the names in a server's certificate.
+func (st *State) missingNodeSettings(g *Guest, settings k3s.Values) (lines []string) {
 	m := g.Stated.K3s
 	without := func(have, known []string) []string {
 		return slices.DeleteFunc(slices.Clone(have), func(one string) bool { return slices.Contains(known, one) })
@@ -202,8 +202,8 @@ func (st *State) missingFiles(g *Guest) (lines []string) {
 	return lines
 }
 
-// inexpressible describes the parts of an installation for which the Spec has no key.
-func (st *State) inexpressible(g *Guest, settings k3s.Values, how Reinstallation) []string {
+// unsupportedSettings describes the parts of an installation for which the Spec has no key.
+func (st *State) unsupportedSettings(g *Guest, settings k3s.Values, how Reinstallation) []string {
 	in := g.Installation()
 	all := slices.Clone(in.GetObstacles())
 	comesBack := func(text string) bool { return how == NewDisk && strings.Contains(g.Stated.CloudInit, text) }

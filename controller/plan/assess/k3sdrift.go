@@ -43,7 +43,7 @@ func (dr Drift) K3s() []*homelabv1.Change {
 	if in := dr.g.Installation(); in != nil && writtenFiles == nil {
 		writtenFiles = k3s.InEffect(in, files)
 	}
-	all = append(all, filesChanged(files, writtenFiles)...)
+	all = append(all, changedFiles(files, writtenFiles)...)
 	all = append(all, staleLabels(dr.g, want.K3s.LabelList())...)
 
 	settings, complete := dr.st.settingsOf(dr.g)
@@ -68,7 +68,7 @@ func (dr Drift) K3s() []*homelabv1.Change {
 		all = append(all, c)
 	}
 
-	if names := missingNames(dr.st, dr.g, config); names != "" {
+	if names := missingCertificateNames(dr.st, dr.g, config); names != "" {
 		all = append(all, &homelabv1.Change{Setting: ConfigPrefix + "tls-san", To: names, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S})
 	}
 	return all
@@ -88,8 +88,8 @@ func staleLabels(g *Guest, want []string) (all []*homelabv1.Change) {
 	return all
 }
 
-// filesChanged compares the settings of k3s that have files of their own with the digests that a node got.
-func filesChanged(want []k3s.File, got map[string]string) []*homelabv1.Change {
+// changedFiles compares the settings of k3s that have files of their own with the digests that a node got.
+func changedFiles(want []k3s.File, got map[string]string) []*homelabv1.Change {
 	var all []*homelabv1.Change
 	add := func(name, from, to string) {
 		c := &homelabv1.Change{Setting: "k3s." + name, From: from, To: to, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S}
@@ -112,8 +112,8 @@ func filesChanged(want []k3s.File, got map[string]string) []*homelabv1.Change {
 	return all
 }
 
-// missingNames returns the names that the certificate of a server's API should have and lacks.
-func missingNames(st *State, g *Guest, config map[string]any) string {
+// missingCertificateNames returns the names that the certificate of a server's API should have and lacks.
+func missingCertificateNames(st *State, g *Guest, config map[string]any) string {
 	has := g.Look.GetK3S().GetServingNames()
 	if !g.Want.IsServer() || len(has) == 0 {
 		return ""

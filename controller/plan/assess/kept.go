@@ -28,7 +28,7 @@ type KeptDisk struct {
 	inventory.Place // the VM that keeps it
 }
 
-func keptDisks(st *State) (all []KeptDisk) {
+func retainedDisks(st *State) (all []KeptDisk) {
 	for name, places := range st.Fleet.Ours {
 		if k, ok := mark.KeptOf(name); ok {
 			for _, p := range places {
@@ -139,7 +139,7 @@ func (st *State) HoldOn(k KeptDisk) (claims map[string]string, why string) {
 		return nil, "the disk may have persistent volumes, and Kubernetes has not listed them"
 	}
 
-	system := st.systemOn(k)
+	system := st.retainedSystemOf(k)
 	claims = map[string]string{}
 	for _, v := range volumes {
 		_, recorded := system.Claims[v.Name]
@@ -154,8 +154,8 @@ func (st *State) HoldOn(k KeptDisk) (claims map[string]string, why string) {
 	return claims, "the disk may have the only copy of " + blocker.JoinFirst(slices.Sorted(maps.Values(claims)), 3)
 }
 
-// systemOn returns the record of a retained disk. What an earlier release or a lost record lacks is chosen to include more volumes.
-func (st *State) systemOn(k KeptDisk) records.System {
+// retainedSystemOf returns the record of a retained disk. What an earlier release or a lost record lacks is chosen to include more volumes.
+func (st *State) retainedSystemOf(k KeptDisk) records.System {
 	r := st.Desired.Guests[k.Kept.Guest]
 	system := r.KeptSystems[k.Owner.Generation]
 	if system.RollbackDiskVM != k.VM.GetUuid() {

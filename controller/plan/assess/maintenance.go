@@ -20,10 +20,10 @@ func (st *State) Maintenance(of records.Machine) records.Maintenance {
 		return m
 	}
 	if h := st.Fleet.Hosts[of.Name()]; of.IsHost() && h != nil && h.Want.Enabled {
-		return m.Observe(hostSeen(st, h), st.Now)
+		return m.Observe(hostObservation(st, h), st.Now)
 	}
 	if g := st.byName[of.Name()]; !of.IsHost() && g != nil && g.VM != nil {
-		return m.Observe(guestSeen(st, g), st.Now)
+		return m.Observe(guestObservation(st, g), st.Now)
 	}
 	return m
 }
@@ -33,7 +33,7 @@ func (st *State) HostPackages(h *inventory.Host) *homelabv1.Packages {
 	return cmp.Or(st.Desired.Inspection.Hosts[h.Name].GetPackages(), h.Obs.GetPackages())
 }
 
-func hostSeen(st *State, h *inventory.Host) records.MachineObservation {
+func hostObservation(st *State, h *inventory.Host) records.MachineObservation {
 	drain, drained := st.Desired.Drained[h.Name]
 	s := records.MachineObservation{Works: h.Obs != nil, BootID: h.Obs.GetBootId(), Drained: drained && !drain.Ended}
 	if !s.Works && !s.Drained {
@@ -45,12 +45,12 @@ func hostSeen(st *State, h *inventory.Host) records.MachineObservation {
 	return s
 }
 
-func guestSeen(st *State, g *Guest) records.MachineObservation {
+func guestObservation(st *State, g *Guest) records.MachineObservation {
 	s := records.MachineObservation{System: g.Record.SystemGeneration(), Packages: st.Packages(g)}
 	switch {
 	case hasStep(g.Host, g.Name), g.Off() && g.Record.Lifecycle().Stop.IsRecorded():
 	case g.Condition.Health == Unhealthy:
-		stoppedAt := g.howStopped().Since
+		stoppedAt := g.stoppedSymptom().Since
 		s.Fault = g.Condition.Reason
 		s.Off = g.Off()
 		s.StoppedByTask = s.Off && !stoppedAt.IsZero()

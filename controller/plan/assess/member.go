@@ -42,7 +42,7 @@ func clusterOf(want Desired, seen Observed, hosts []*inventory.Host) *cluster.St
 
 	slices.SortStableFunc(answers, func(a, b cluster.Answer) int { return strings.Compare(a.Who, b.Who) })
 	answers = slices.DeleteFunc(answers, func(a cluster.Answer) bool { return isStandalone(want.Spec.Guests[a.Who], a.Look) })
-	markOld(want, answers)
+	markOldData(want, answers)
 	return cluster.Of(answers, seen.External, want.Spec.OwnCNI())
 }
 
@@ -83,18 +83,18 @@ func clusterExists(st *State) bool {
 }
 
 // Member returns the facts about the guest that package cluster needs.
-func (g *Guest) Member() cluster.Guest { return g.memberAt(g.Addresses()) }
+func (g *Guest) Member() cluster.Guest { return g.clusterGuestAt(g.Addresses()) }
 
-func (g *Guest) memberAt(addresses []string) cluster.Guest {
+func (g *Guest) clusterGuestAt(addresses []string) cluster.Guest {
 	return cluster.Guest{
 		Node: g.Want.NodeName(), Server: g.Want.IsServer(), Addresses: addresses, HoldsK3s: mayHaveK3s(g), Joining: g.FullyRecorded() && !g.Record.Joined,
 		MachineID: g.Look.GetMachineId(), Down: fact.IsNo(g.K3sActive()),
 	}
 }
 
-// lastMember returns m, which describes the guest, with the Node name of an earlier VM while the cluster still has that
+// withLastNodeName returns m, which describes the guest, with the Node name of an earlier VM while the cluster still has that
 // VM's Node or etcd member. The names differ after a rename.
-func (st *State) lastMember(g *Guest, m cluster.Guest) cluster.Guest {
+func (st *State) withLastNodeName(g *Guest, m cluster.Guest) cluster.Guest {
 	name := g.Record.LastNode()
 	if m.HoldsK3s || name == "" || name == m.Node {
 		return m
@@ -138,9 +138,9 @@ func (st *State) Membership(g *Guest) (cluster.Membership, string) {
 		return cluster.Stray, s.Text()
 	}
 	if !g.Want.IsServer() { // only an etcd member is found by its address
-		return st.Cluster.Membership(st.lastMember(g, g.memberAt(nil)))
+		return st.Cluster.Membership(st.withLastNodeName(g, g.clusterGuestAt(nil)))
 	}
-	return st.Cluster.Membership(st.lastMember(g, g.Member()))
+	return st.Cluster.Membership(st.withLastNodeName(g, g.Member()))
 }
 
 // Node returns the guest's Node, or nil.
@@ -179,7 +179,7 @@ func (st *State) Leaving(g *Guest) (cluster.Removal, blocker.Reason) {
 	if st.Spec.K3s == nil {
 		return cluster.Removal{}, blocker.Reason{}
 	}
-	return st.Cluster.MayLeave(st.lastMember(g, g.Member()), st.IsGuest)
+	return st.Cluster.MayLeave(st.withLastNodeName(g, g.Member()), st.IsGuest)
 }
 
 // MemberRef identifies a guest's Node and etcd member, for their removal.
@@ -192,7 +192,7 @@ func (st *State) MemberRef(guest string) *homelabv1.MemberRef {
 	addresses := g.Addresses()
 	slices.Sort(addresses)
 	return &homelabv1.MemberRef{
-		Node: st.lastMember(g, g.Member()).Node, NodeUid: l.Node.GetUid(), EtcdId: l.Member.GetId(), EtcdName: l.Member.GetName(),
+		Node: st.withLastNodeName(g, g.Member()).Node, NodeUid: l.Node.GetUid(), EtcdId: l.Member.GetId(), EtcdName: l.Member.GetName(),
 		Addresses: slices.Compact(addresses), Needed: int32(l.Left.Needed()),
 	}
 }

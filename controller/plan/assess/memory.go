@@ -15,8 +15,8 @@ import (
 // TakesMemory reports whether a guest is to run, now or after its host's next boot.
 func TakesMemory(g *spec.Guest) bool { return !g.Standby() || g.OnBoot }
 
-// demand describes a guest that needs so many bytes of its host.
-func demand(g *Guest, bytes int64) capacity.Memory {
+// memoryDemand describes a guest that needs so many bytes of its host.
+func memoryDemand(g *Guest, bytes int64) capacity.Memory {
 	recorded := g.Record.Lifecycle().VM == records.HasVM
 	m := capacity.Memory{Needs: bytes, VMID: g.VMID, Exists: g.VM != nil || recorded}
 	if len(g.Want.Options) > 0 {
@@ -30,7 +30,7 @@ func demand(g *Guest, bytes int64) capacity.Memory {
 
 func (cp *Capacity) reserveMemory(g *Guest, bytes int64) {
 	if TakesMemory(g.Want) {
-		cp.account.TakeMemory(g.Host, demand(g, bytes))
+		cp.account.TakeMemory(g.Host, memoryDemand(g, bytes))
 	}
 }
 
@@ -42,7 +42,7 @@ func (cp *Capacity) checkMemory(g *Guest, f *blocker.Reasons) (memory int64) {
 	case g.Record.MemoryBytes > 0:
 		memory = g.Record.MemoryBytes // a share is resolved only once
 	case g.Host.Obs.GetMemoryBytes() > 0:
-		memory = cp.account.Share(g.Host, demand(g, 0), w.Percent)
+		memory = cp.account.Share(g.Host, memoryDemand(g, 0), w.Percent)
 		if memory < capacity.LeastShare {
 			f.Refuse("%d %% of the free memory of %s is only %s, and the minimum is %s", w.Percent, g.Host.Name, human.Size(memory), human.Size(capacity.LeastShare))
 			return 0
@@ -57,7 +57,7 @@ func (cp *Capacity) CheckMoreMemory(g *Guest, f *blocker.Reasons) { cp.checkMemo
 
 // ReserveMoreMemory reserves what an existing guest gets beyond its present memory, so that the next guest cannot count on it.
 func (cp *Capacity) ReserveMoreMemory(g *Guest) {
-	m := demand(g, g.Want.Memory.Bytes)
+	m := memoryDemand(g, g.Want.Memory.Bytes)
 	m.Has = g.VM.GetMemoryBytes()
 	if TakesMemory(g.Want) {
 		cp.account.TakeMemory(g.Host, m)
@@ -72,7 +72,7 @@ func (cp *Capacity) MemoryWarning(h *inventory.Host) string { return cp.account.
 
 func (cp *Capacity) checkMemoryFits(g *Guest, memory int64, f *blocker.Reasons) {
 	h := g.Host
-	m := demand(g, memory)
+	m := memoryDemand(g, memory)
 	if mib := g.Want.BalloonMiB(); g.VM == nil && memory > 0 && mib > memory>>20 {
 		f.Refuse("the balloon size of %d MiB is more than the guest's memory (%s)", mib, human.Size(memory)).Offer(cp.st.Correct("guests." + g.Name + ".options.balloon"))
 	}

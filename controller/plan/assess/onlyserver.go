@@ -27,8 +27,8 @@ func serverInRecreation(st *State) *Guest {
 	return g
 }
 
-// dataOnlyInSnapshot reports whether the server in recreation has lost its old system disk, and was not restored yet.
-func (st *State) dataOnlyInSnapshot() bool {
+// isDataOnlyInSnapshot reports whether the server in recreation has lost its old system disk, and was not restored yet.
+func (st *State) isDataOnlyInSnapshot() bool {
 	switch g := st.InRecreation; {
 	case g == nil:
 		return false
@@ -41,13 +41,13 @@ func (st *State) dataOnlyInSnapshot() bool {
 
 // AwaitsRestore reports whether the guest is the only server, and its recreation has left the cluster only in a snapshot.
 func (st *State) AwaitsRestore(g *Guest) bool {
-	return st.InRecreation != nil && st.InRecreation.Name == g.Name && st.dataOnlyInSnapshot()
+	return st.InRecreation != nil && st.InRecreation.Name == g.Name && st.isDataOnlyInSnapshot()
 }
 
 // StoppedForRecreation reports whether the guest is the only server, and its recreation has left it stopped with its old disk.
 // It may have run since its snapshot, while no controller saw that.
 func (st *State) StoppedForRecreation(g *Guest) bool {
-	return st.InRecreation != nil && st.InRecreation.Name == g.Name && g.Situation == Stopped && !st.dataOnlyInSnapshot()
+	return st.InRecreation != nil && st.InRecreation.Name == g.Name && g.Situation == Stopped && !st.isDataOnlyInSnapshot()
 }
 
 // RecreationSnapshot returns the snapshot that the recreation of the only server has taken, once the server has lost its old

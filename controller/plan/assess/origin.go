@@ -30,13 +30,13 @@ func findOrigin(st *State, i *spec.Image) Origin {
 			continue
 		}
 		switch vm := h.VMs[vmid]; {
-		case mayHide(st, h, vmid):
+		case mayHideVM(st, h, vmid):
 			why := blocker.Skipped(fmt.Sprintf("cannot check for template %d on %s now", vmid, h.Name))
-			return Origin{Missing: why.With(nameHost(st, i, "bring "+h.Name+" back online, or set another host that has the template"))}
+			return Origin{Missing: why.With(imageHostFix(st, i, "bring "+h.Name+" back online, or set another host that has the template"))}
 		case !vm.GetTemplate() || hasOurMark(st, vm):
 		case found.VM != nil:
 			why := blocker.Refused(fmt.Sprintf("both %s and %s have a template %d", found.Host.Name, h.Name, vmid))
-			return Origin{Missing: why.With(nameHost(st, i, "set one of these hosts"))}
+			return Origin{Missing: why.With(imageHostFix(st, i, "set one of these hosts"))}
 		default:
 			found = Origin{Host: h, VM: vm}
 		}
@@ -48,13 +48,13 @@ func findOrigin(st *State, i *spec.Image) Origin {
 	return found
 }
 
-func nameHost(st *State, i *spec.Image, what string) remediation.Way {
+func imageHostFix(st *State, i *spec.Image, what string) remediation.Way {
 	path := "images." + i.Name + ".host"
 	return st.Edit(path, "%s as %s", what, path)
 }
 
-// mayHide reports whether a host may have a VM with that VMID which cannot be read now.
-func mayHide(st *State, h *inventory.Host, vmid int32) bool {
+// mayHideVM reports whether a host may have a VM with that VMID which cannot be read now.
+func mayHideVM(st *State, h *inventory.Host, vmid int32) bool {
 	if fact.IsYes(h.Obs.GetVmsKnown()) {
 		return h.VMs[vmid] != nil && !fact.IsYes(h.VMs[vmid].GetReadable())
 	}

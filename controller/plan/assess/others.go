@@ -85,8 +85,8 @@ func (o OtherSpec) Addresses() map[netip.Addr]string {
 	return owners
 }
 
-// addressOfOther names the owner of an address in another Spec, or returns "".
-func (st *State) addressOfOther(a netip.Addr) string {
+// addressOwnerInOtherSpec names the owner of an address in another Spec, or returns "".
+func (st *State) addressOwnerInOtherSpec(a netip.Addr) string {
 	if st.othersAt == nil {
 		st.othersAt = map[netip.Addr]string{}
 		for _, other := range st.Desired.Others {

@@ -86,7 +86,7 @@ func (o *outage) add(hazard Hazard, subject string, why blocker.Reason) {
 	}
 }
 
-func (o *outage) caution(text string) { o.add(Caution, "", blocker.Warning(text)) }
+func (o *outage) addCaution(text string) { o.add(Caution, "", blocker.Warning(text)) }
 
 // addStartObstacles adds what would keep a VM off that runs now.
 func (o *outage) addStartObstacles(g *Guest) {
@@ -228,7 +228,7 @@ func (o *outage) addUndrained(t tenant) {
 		fix := remediation.Manual("migrate the VM back, or set " + key + ": " + t.Host + " and apply that Spec")
 		o.add(UndrainedNode, "", blocker.Refused(t.marked+" was moved to "+t.Host+" outside its Spec, so its node cannot be drained").With(fix))
 	case fact.IsYes(t.node.GetReady()) && !t.node.GetCordoned():
-		o.caution(fmt.Sprintf("node %s runs in %s, which homelab does not drain; use kubectl drain first", t.node.GetName(), t))
+		o.addCaution(fmt.Sprintf("node %s runs in %s, which homelab does not drain; use kubectl drain first", t.node.GetName(), t))
 	}
 }
 

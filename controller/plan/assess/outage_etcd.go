@@ -25,12 +25,12 @@ func (o *outage) addEtcdWithout(g *Guest) {
 	unknownToCluster := !l.Any() && fact.IsYes(st.Cluster.API) && !voteUnknown
 	onlyServer := l.Member != nil && st.Cluster.Voters == 1
 	oneOfTwo := l.First && g.Situation == Booted
-	switch off := restingVoters(st); {
+	switch off := votersStoppedOnPurpose(st); {
 	case unknownToCluster:
 	case o.LeavesOff != nil && l.Votes() && !why.Blocks():
-		o.addStoppedMember(g, l.Member)
+		o.addStoppedEtcdMember(g, l.Member)
 	case onlyServer, oneOfTwo && !o.NeedsQuorum:
-		o.add(ClusterPause, "", blocker.Refused("the Kubernetes API is unavailable while this server "+o.absence()+", because the cluster has fewer than three servers"))
+		o.add(ClusterPause, "", blocker.Refused("the Kubernetes API is unavailable while this server "+o.absenceText()+", because the cluster has fewer than three servers"))
 	case len(off) > 0:
 		o.add(EtcdQuorum, "", why.With(remediation.Start.To("first start the servers that are off", off...)))
 	default:
@@ -38,15 +38,15 @@ func (o *outage) addEtcdWithout(g *Guest) {
 	}
 }
 
-func (o *outage) absence() string {
+func (o *outage) absenceText() string {
 	if o.LeavesOff != nil {
 		return "is off"
 	}
 	return "restarts"
 }
 
-// addStoppedMember adds what etcd loses with a server that stays off, together with the other servers of the same command.
-func (o *outage) addStoppedMember(g *Guest, member *homelabv1.EtcdMember) {
+// addStoppedEtcdMember adds what etcd loses with a server that stays off, together with the other servers of the same command.
+func (o *outage) addStoppedEtcdMember(g *Guest, member *homelabv1.EtcdMember) {
 	others := slices.DeleteFunc(slices.Clone(o.st.Quorum.Voters), func(s *Guest) bool { return s.Name == g.Name || !o.LeavesOff(s) })
 	left := o.st.Quorum.Without(others).Down(member)
 
@@ -59,8 +59,8 @@ func (o *outage) addStoppedMember(g *Guest, member *homelabv1.EtcdMember) {
 	o.add(hazard, "", blocker.Refused(text).With(remediation.Remove.To("to remove it from the cluster first", g.Name)))
 }
 
-// restingVoters returns the voters that were stopped on purpose, and may be started.
-func restingVoters(st *State) (names []string) {
+// votersStoppedOnPurpose returns the voters that were stopped on purpose, and may be started.
+func votersStoppedOnPurpose(st *State) (names []string) {
 	for _, s := range st.Quorum.Voters {
 		if s.Situation == Stopped && s.Record.Lifecycle().Stop.IsRecorded() && !s.Want.Standby() {
 			names = append(names, s.Name)
@@ -95,7 +95,7 @@ func (o *outage) addEtcdWithoutHost(tenants []tenant) {
 	case !left.Holds():
 		o.add(hazard, "", blocker.Refused(fmt.Sprintf("without %s, etcd has no quorum (%s), so the Kubernetes API is unavailable%s", names, left.Afterwards(), until)))
 	case left.Spare() == 0:
-		o.caution(fmt.Sprintf("etcd cannot tolerate another server failure%s (%s)", until, left.Afterwards()))
+		o.addCaution(fmt.Sprintf("etcd cannot tolerate another server failure%s (%s)", until, left.Afterwards()))
 	}
 }
 

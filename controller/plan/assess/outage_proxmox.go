@@ -15,7 +15,7 @@ func (o *outage) addProxmoxVotes() {
 	st := o.st
 	h := o.Host
 	votes := st.Desired.Inspection.Hosts[h.Name].GetVotes()
-	qdevice := qdeviceOn(st, h)
+	qdevice := qdeviceLossText(st, h)
 	left := fencing.VotesLeft(votes, qdevice != "")
 	text := fmt.Sprintf("without %s Proxmox has no quorum (%d of %d needed votes)", h.Name, left, votes.GetNeeded())
 	answer := blocker.Refused
@@ -28,7 +28,7 @@ func (o *outage) addProxmoxVotes() {
 		text = "it is unknown whether Proxmox keeps its quorum without " + h.Name + blocker.Because(votes.GetKnown())
 	case left >= votes.GetNeeded(), left == 0 && votes.GetOwn() >= votes.GetNeeded(): // or there is no other host
 		if qdevice != "" {
-			o.caution(qdevice + "; Proxmox keeps its quorum")
+			o.addCaution(qdevice + "; Proxmox keeps its quorum")
 		}
 		return
 	}
@@ -49,8 +49,8 @@ func (o *outage) addProxmoxVotes() {
 		remediation.OnHost(h.Name, "or set all resources to ignored, and wait about 10 minutes until each lrm is idle", "ha-manager status")))
 }
 
-// qdeviceOn says that the QDevice goes down with a host, or returns "".
-func qdeviceOn(st *State, h *inventory.Host) string {
+// qdeviceLossText says that the QDevice goes down with a host, or returns "".
+func qdeviceLossText(st *State, h *inventory.Host) string {
 	for _, s := range st.ServicesOf(h) {
 		if s.Storage == "" && !s.Unknown {
 			return "the QDevice runs on " + serverOf(h, s) + ", so its vote is lost too"

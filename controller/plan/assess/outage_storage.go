@@ -14,7 +14,7 @@ func (o *outage) addStoragesOf(g *Guest) {
 	keepsRunning := func(r *Instance) bool { return r.Guest == nil || o.LeavesOff == nil || !o.LeavesOff(r.Guest) }
 	for _, s := range o.st.ServicesOf(g.Host) {
 		if users := s.NameUsers(keepsRunning); users != "" && hasGuest(o.Guests, s.By) {
-			o.add(StorageLoss, s.Storage, blocker.Refused(servedBy(g.Host, s)+disksHang+users))
+			o.add(StorageLoss, s.Storage, blocker.Refused(servedByText(g.Host, s)+disksHang+users))
 		}
 	}
 }
@@ -23,18 +23,18 @@ func (o *outage) addStoragesOf(g *Guest) {
 func (o *outage) addHostStorages() {
 	for _, s := range o.st.ServicesOf(o.Host) {
 		users := s.NameUsers(func(r *Instance) bool { return r.Host != o.Host.Name })
-		text := servedBy(o.Host, s)
+		text := servedByText(o.Host, s)
 		advice := orderAdvice(o.st, s)
 		switch {
 		case s.Unknown:
 			o.addUnknownServer(s)
 		case s.Storage == "":
 		case users == "":
-			o.caution(text + "\nno running VM or container on another host has a disk on that storage" + advice)
+			o.addCaution(text + "\nno running VM or container on another host has a disk on that storage" + advice)
 		case o.Reboots || hasGuest(o.Guests, s.By):
 			o.add(StorageLoss, s.Storage, blocker.Refused(text+disksHang+users+advice))
 		default:
-			o.caution(text + disksHang + users + advice)
+			o.addCaution(text + disksHang + users + advice)
 		}
 	}
 }
@@ -51,7 +51,7 @@ func (o *outage) addUnknownServer(s Service) {
 	o.risks = append(o.risks, Risk{Hazard: Caution, Why: blocker.Warning(text), OfFleet: true})
 }
 
-func servedBy(h *inventory.Host, s Service) string {
+func servedByText(h *inventory.Host, s Service) string {
 	return "storage " + s.Storage + " is served by " + serverOf(h, s)
 }
 

@@ -34,7 +34,7 @@ func (starts Starts) includes(g *Guest) bool { return starts != nil && starts(g)
 
 // HoldsCluster reports whether a server holds the cluster's data, and therefore counts in the quorum.
 func (g *Guest) HoldsCluster() bool {
-	if !g.Want.IsServer() || givenUp(g.Record, g.Look.GetK3S()) {
+	if !g.Want.IsServer() || hasDiscardedClusterData(g.Record, g.Look.GetK3S()) {
 		return false
 	}
 	mayHaveJoined := g.VM != nil && !g.Record.Made && !g.Want.Standby() // its record is incomplete
@@ -139,7 +139,7 @@ func (q *Quorum) Returning(starts Starts) bool {
 // JustStarted reports whether a server started so recently that its k3s may not answer yet.
 func (q *Quorum) JustStarted(s *Guest) bool {
 	began := s.Host.Time(s.VM.GetProcessStarted())
-	young := !began.IsZero() && q.st.Now.Sub(began) < s.bootLimit()+s.Want.Timeouts.Join && !s.Record.ReadyAt.After(began)
+	young := !began.IsZero() && q.st.Now.Sub(began) < s.bootTimeout()+s.Want.Timeouts.Join && !s.Record.ReadyAt.After(began)
 	return s.Responds() && (s.Host.JustBooted() || young)
 }
 
@@ -216,33 +216,33 @@ func (q *Quorum) HasBlockedVoter() bool {
 }
 
 // Survivors returns the voters that may still have the cluster's data, and counts them against the voters
-// that the cluster had. It leaves out guests on disabled and removed hosts, and guests for which givenUp is true.
+// that the cluster had. It leaves out guests on disabled and removed hosts, and guests for which hasDiscardedClusterData is true.
 func (q *Quorum) Survivors(givenUp func(*Guest) bool) (left []*Guest, t cluster.Tally) {
 	for _, s := range q.Voters {
 		outOfSight := s.Situation != Absent && s.HostInService()
-		if mayExist := s.VM != nil || outOfSight; mayExist && !givenUp(s) && !s.wiped() {
+		if mayExist := s.VM != nil || outOfSight; mayExist && !givenUp(s) && !s.isWiped() {
 			left = append(left, s)
 		}
 	}
 	return left, cluster.Tally{Voters: max(len(q.Voters), q.st.Cluster.Had), Up: len(left)}
 }
 
-// wiped reports whether a server that was healthy has since been seen without the cluster's data.
-func (g *Guest) wiped() bool {
+// isWiped reports whether a server that was healthy has since been seen without the cluster's data.
+func (g *Guest) isWiped() bool {
 	ready := g.Record.ReadyAt
 	return g.Situation == Booted && fact.IsNo(g.Look.GetK3S().GetServerData()) && !ready.IsZero() && g.Host.Time(g.Look.GetAt()).After(ready)
 }
 
-// clusterLost says that a recorded cluster has too few servers left to ever answer again.
+// whyClusterLost says that a recorded cluster has too few servers left to ever answer again.
 // Otherwise it returns "".
-func (q *Quorum) clusterLost() string {
+func (q *Quorum) whyClusterLost() string {
 	st := q.st
 	ours := st.Spec.K3s != nil && !st.JoinsExisting() && st.Desired.Cluster.GetCaHash() != ""
 	if !ours || st.Cluster.Answers() || len(st.UnseenHosts())+len(st.UnmanagedVoters()) > 0 {
 		return ""
 	}
 	switch _, t := q.Survivors(func(*Guest) bool { return false }); {
-	case !t.Holds() && slices.ContainsFunc(q.Voters, (*Guest).wiped):
+	case !t.Holds() && slices.ContainsFunc(q.Voters, (*Guest).isWiped):
 		return fmt.Sprintf("the cluster is lost: it needs the data of %d of its %d servers, but has the data of %d (an interrupted restore can cause this)", t.Needed(), t.Voters, t.Up)
 	case t.Up == 0:
 		return "the cluster is lost: all control plane nodes are gone"

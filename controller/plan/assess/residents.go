@@ -41,7 +41,7 @@ func (st *State) Instances(h *inventory.Host) (all []*Instance) {
 			hostOfNode[on.Obs.GetNodeName()] = on.Name
 		}
 		for _, vm := range on.Obs.GetVms() {
-			r := residentOf(on, vm, guests[vm])
+			r := instanceOf(on, vm, guests[vm])
 			all = append(all, r)
 			if samePVE {
 				byVMID[r.VMID] = r
@@ -77,7 +77,7 @@ func (st *State) Instances(h *inventory.Host) (all []*Instance) {
 	return all
 }
 
-func residentOf(on *inventory.Host, vm *homelabv1.VirtualMachine, g *Guest) *Instance {
+func instanceOf(on *inventory.Host, vm *homelabv1.VirtualMachine, g *Guest) *Instance {
 	r := &Instance{
 		UnmanagedGuest: UnmanagedGuest{VMID: vm.GetVmid(), Name: vm.GetName()}, Host: on.Name, VM: vm, Guest: g,
 		Runs: vm.GetPower() != homelabv1.Power_POWER_STOPPED && !vm.GetTemplate(), StartsAtBoot: StartsAtBoot(vm), Up: StartDelay(vm),

@@ -41,7 +41,7 @@ type Migration struct {
 // MigrationOf returns the route of a guest whose Target answers. stopped is true if the VM stops for another reason.
 func (st *State) MigrationOf(g *Guest, stopped bool) *Migration {
 	r := &Migration{g: g, grows: st.Desired.Operation == nil, planned: map[string]string{}}
-	stops := []string{otherCPU(g), olderRelease(g), r.checkDevices(), r.checkReplication()}
+	stops := []string{whyCPUMayDiffer(g), olderRelease(g), r.checkDevices(), r.checkReplication()}
 	r.checkSnippets(st.Desired.Fleet)
 	for _, d := range drivesOf(g) {
 		if r.isCopied(d) {
@@ -80,9 +80,9 @@ func drivesOf(g *Guest) []*homelabv1.Drive {
 	return drives
 }
 
-// otherCPU says why a running guest may crash on its Target, or returns "". That is a risk if it uses all features
+// whyCPUMayDiffer says why a running guest may crash on its Target, or returns "". That is a risk if it uses all features
 // of its host's CPU, and the Target may lack some.
-func otherCPU(g *Guest) string {
+func whyCPUMayDiffer(g *Guest) string {
 	cpu := parse.Options(g.VM.GetHardware().GetOptions()["cpu"], "cputype")["cputype"]
 	from := g.Host.Obs.GetProcessor()
 	to := g.Target.Obs.GetProcessor()
@@ -158,8 +158,8 @@ func (r *Migration) checkDevice(kind, what, device, mapping string) (stops strin
 	return fmt.Sprintf("the VM uses the %s %s", what, mapping)
 }
 
-// replicated reports whether Proxmox replicates the VM to the Target.
-func (r *Migration) replicated() bool {
+// isVMReplicated reports whether Proxmox replicates the VM to the Target.
+func (r *Migration) isVMReplicated() bool {
 	return slices.ContainsFunc(r.g.VM.GetReplications(), func(job *homelabv1.Replication) bool { return job.GetNode() == r.g.Target.Obs.GetNodeName() })
 }
 
@@ -168,7 +168,7 @@ func (r *Migration) checkReplication() (stops string) {
 		if job.GetRemoving() && job.GetNode() == r.g.Target.Obs.GetNodeName() {
 			r.refuse(remediation.Wait(time.Time{}, "wait a minute").Then(remediation.Apply), "Proxmox is removing its replication job")
 		}
-		if !r.replicated() {
+		if !r.isVMReplicated() {
 			stops = fmt.Sprintf("Proxmox replicates the VM to %s, and not to %s", job.GetNode(), r.g.Target.Name)
 		}
 	}

@@ -28,14 +28,14 @@ func (r *Migration) isCopied(d *homelabv1.Drive) bool {
 		r.refuse(remediation.Manual("enable the storage for that host in Proxmox"), "%s is on storage %s, which is not active on %s", describeDrive(d), storage.GetName(), g.Target.Name)
 	case storage.GetShared():
 	case d.GetCdrom() && !isCloudInit(d):
-		r.refuse(r.toRemove(d, "to eject it", "--"+d.GetSlot()+" none,media=cdrom"), "its CD %s is only on %s", volid, g.Host.Name)
+		r.refuse(r.removeDriveFix(d, "to eject it", "--"+d.GetSlot()+" none,media=cdrom"), "its CD %s is only on %s", volid, g.Host.Name)
 	case strings.HasPrefix(volid, "/"):
-		r.refuse(r.toRemove(d, "to detach it", "--delete "+d.GetSlot()), "%s is a device or file of %s", describeDrive(d), g.Host.Name)
+		r.refuse(r.removeDriveFix(d, "to detach it", "--delete "+d.GetSlot()), "%s is a device or file of %s", describeDrive(d), g.Host.Name)
 	case storage == nil: // checkDisksUsable refuses the guest
 	case parse.Foreign(volid, g.VMID):
-		r.refuse(r.toRemove(d, "to detach it", "--delete "+d.GetSlot()), "%s belongs to VMID %d, and is on storage that only %s has", describeDrive(d), parse.Owner(volid), g.Host.Name)
+		r.refuse(r.removeDriveFix(d, "to detach it", "--delete "+d.GetSlot()), "%s belongs to VMID %d, and is on storage that only %s has", describeDrive(d), parse.Owner(volid), g.Host.Name)
 	case !slices.Contains(migratedTypes, storage.GetType()):
-		r.refuse(r.toMove(d), "Proxmox cannot migrate disks from storage %s (%s)", storage.GetName(), storage.GetType())
+		r.refuse(r.moveDriveFix(d), "Proxmox cannot migrate disks from storage %s (%s)", storage.GetName(), storage.GetType())
 	default:
 		return true
 	}
@@ -46,8 +46,8 @@ func isCloudInit(d *homelabv1.Drive) bool {
 	return parse.Drive{Volid: d.GetVolid(), CDROM: d.GetCdrom()}.CloudInit()
 }
 
-// attached reports whether a drive is a disk that the guest uses now. Only those are mirrored while the VM runs.
-func attached(d *homelabv1.Drive) bool {
+// isAttached reports whether a drive is a disk that the guest uses now. Only those are mirrored while the VM runs.
+func isAttached(d *homelabv1.Drive) bool {
 	slot := d.GetSlot()
 	inUse := slot != "" && !parse.Unused(slot) && !strings.HasPrefix(slot, "pending:")
 	return inUse && slot != "tpmstate0" && !d.GetCdrom()
@@ -63,20 +63,20 @@ func describeDrive(d *homelabv1.Drive) string {
 	return fmt.Sprintf("disk %s (%s)", d.GetSlot(), d.GetVolid())
 }
 
-// toRemove returns the fix that takes a drive out of the VM with qm set. A drive in a snapshot goes only with that.
-func (r *Migration) toRemove(d *homelabv1.Drive, purpose, option string) remediation.Way {
+// removeDriveFix returns the fix that takes a drive out of the VM with qm set. A drive in a snapshot goes only with that.
+func (r *Migration) removeDriveFix(d *homelabv1.Drive, purpose, option string) remediation.Way {
 	switch {
 	case d.GetInSnapshot():
-		return r.toDeleteSnapshots()
+		return r.deleteSnapshotsFix()
 	case d.GetSlot() == "":
 		return remediation.OnHost(r.g.Host.Name, "the volume is part of a pending change; to see it", "qm pending %d", r.g.VMID)
 	}
 	return remediation.OnHost(r.g.Host.Name, purpose, "qm set %d %s", r.g.VMID, option)
 }
 
-func (r *Migration) toMove(d *homelabv1.Drive) remediation.Way {
+func (r *Migration) moveDriveFix(d *homelabv1.Drive) remediation.Way {
 	if usedBySnapshot := d.GetInSnapshot() && !isCloudInit(d); usedBySnapshot || d.GetSlot() == "" {
-		return r.toRemove(d, "", "")
+		return r.removeDriveFix(d, "", "")
 	}
 	return remediation.OnHost(r.g.Host.Name, "to move it to a storage that both hosts can use", "qm disk move %d %s %s --delete 1", r.g.VMID, d.GetSlot(), r.commonStorage(d))
 }
@@ -96,7 +96,7 @@ func (r *Migration) commonStorage(d *homelabv1.Drive) string {
 	return "STORAGE"
 }
 
-func (r *Migration) toDeleteSnapshots() remediation.Way {
+func (r *Migration) deleteSnapshotsFix() remediation.Way {
 	return DeleteSnapshots(r.g, "to delete its snapshots ("+strings.Join(r.g.VM.GetSnapshots(), ", ")+")")
 }
 
@@ -107,9 +107,9 @@ func (r *Migration) checkClone(d *homelabv1.Drive) (stops string) {
 	switch {
 	case parse.Base(d.GetVolid()) == "":
 	case len(g.VM.GetSnapshots()) > 0:
-		r.refuse(r.toDeleteSnapshots(), "%s, and the VM's snapshots depend on the template", linked)
-	case !attached(d):
-		r.refuse(r.toRemove(d, "if you no longer need its data, to destroy it", "--delete "+d.GetSlot()), "%s, and is not attached", linked)
+		r.refuse(r.deleteSnapshotsFix(), "%s, and the VM's snapshots depend on the template", linked)
+	case !isAttached(d):
+		r.refuse(r.removeDriveFix(d, "if you no longer need its data, to destroy it", "--delete "+d.GetSlot()), "%s, and is not attached", linked)
 	case len(g.VM.GetDrives()) == 0:
 		r.Obstacles.AddOnce(OldAgent(g.Host.Name, "to copy it").After(linked + ", and "))
 	default:
@@ -122,15 +122,15 @@ func (r *Migration) checkClone(d *homelabv1.Drive) (stops string) {
 }
 
 func (r *Migration) snapshotStops(d *homelabv1.Drive) string {
-	if !d.GetInSnapshot() || d.GetCdrom() || r.replicates(d) {
+	if !d.GetInSnapshot() || d.GetCdrom() || r.isVolumeReplicated(d) {
 		return ""
 	}
 	return "the VM has snapshots on local storage"
 }
 
-// replicates reports whether the Target has a copy of a volume already.
-func (r *Migration) replicates(d *homelabv1.Drive) bool {
-	return r.replicated() && !d.GetNotReplicated() && !d.GetCdrom() && r.g.Host.Storages[parse.Storage(d.GetVolid())].GetType() == "zfspool"
+// isVolumeReplicated reports whether the Target has a copy of a volume already.
+func (r *Migration) isVolumeReplicated(d *homelabv1.Drive) bool {
+	return r.isVMReplicated() && !d.GetNotReplicated() && !d.GetCdrom() && r.g.Host.Storages[parse.Storage(d.GetVolid())].GetType() == "zfspool"
 }
 
 // mapStorages chooses a storage on the Target for each storage that is copied. Proxmox takes one for all disks of a
@@ -144,7 +144,7 @@ func (r *Migration) mapStorages() {
 		from := parse.Storage(d.GetVolid())
 		kind := storageKind(g, d.GetSlot())
 		to, ok := g.Target.Want.Storage(kind)
-		if here, _ := g.Host.Want.Storage(kind); r.replicates(d) {
+		if here, _ := g.Host.Want.Storage(kind); r.isVolumeReplicated(d) {
 			to = from
 		} else if here != from || kind == "" {
 			continue
@@ -197,21 +197,21 @@ func (r *Migration) checkTransfers(live bool) {
 	g := r.g
 	var refused []*homelabv1.Drive
 	for _, d := range r.local {
-		from, to := r.ends(d)
+		from, to := r.storagesOfCopy(d)
 		withSnapshots := d.GetInSnapshot() && !d.GetCdrom()
-		switch format := r.format(d); {
-		case to == nil, live && attached(d): // CheckMigration refuses a storage that does not exist
-		case r.ejects(d):
-		case withSnapshots && stream(from, format, true) == "":
-			r.refuse(r.toDeleteSnapshots(), "Proxmox does not migrate snapshots on storage %s (%s)", from.GetName(), from.GetType())
-		case stream(from, format, withSnapshots) != stream(to, format, withSnapshots):
+		switch format := r.transferFormat(d); {
+		case to == nil, live && isAttached(d): // CheckMigration refuses a storage that does not exist
+		case r.mustEject(d):
+		case withSnapshots && streamKind(from, format, true) == "":
+			r.refuse(r.deleteSnapshotsFix(), "Proxmox does not migrate snapshots on storage %s (%s)", from.GetName(), from.GetType())
+		case streamKind(from, format, withSnapshots) != streamKind(to, format, withSnapshots):
 			refused = append(refused, d)
 		}
 	}
 
 	for _, d := range refused {
-		from, to := r.ends(d)
-		way := r.toMove(d)
+		from, to := r.storagesOfCopy(d)
+		way := r.moveDriveFix(d)
 		unless := ""
 		switch {
 		case isCloudInit(d) && !d.GetInSnapshot():
@@ -221,7 +221,7 @@ func (r *Migration) checkTransfers(live bool) {
 			}
 			way = remediation.OnHost(g.Host.Name, "to migrate without that drive", "qm set %d %s", g.VMID, out).Then(remediation.Apply).
 				FollowedBy(remediation.OnHost(g.Target.Name, "then", "qm set %d --%s %s:cloudinit", g.VMID, d.GetSlot(), to.GetName()))
-		case !live && attached(d) && r.Stops != "":
+		case !live && isAttached(d) && r.Stops != "":
 			unless = "\na live migration could copy the disk, but " + r.Stops
 		}
 		r.refuse(way, "Proxmox cannot send %s from %s (%s) to %s (%s) of %s%s", describeDrive(d), from.GetName(), from.GetType(), to.GetName(), to.GetType(), g.Target.Name, unless)
@@ -229,35 +229,35 @@ func (r *Migration) checkTransfers(live bool) {
 }
 
 // EjectsCloudInit reports whether the VM moves without its cloud-init drive, and gets a new one on the Target.
-func (r *Migration) EjectsCloudInit() bool { return slices.ContainsFunc(r.local, r.ejects) }
+func (r *Migration) EjectsCloudInit() bool { return slices.ContainsFunc(r.local, r.mustEject) }
 
-// ejects reports whether a drive is our own cloud-init drive, and its new storage cannot import it.
-func (r *Migration) ejects(d *homelabv1.Drive) bool {
+// mustEject reports whether a drive is our own cloud-init drive, and its new storage cannot import it.
+func (r *Migration) mustEject(d *homelabv1.Drive) bool {
 	own := isCloudInit(d) && !r.g.Adopted() && parse.OwnCloudInitSlot(d.GetSlot())
 	agentsCan := r.g.Host.Obs.GetReplacesCloudInit() && r.g.Target.Obs.GetReplacesCloudInit()
 	if !own || !agentsCan || d.GetInSnapshot() {
 		return false
 	}
-	from, to := r.ends(d)
-	return stream(from, r.format(d), false) != stream(to, r.format(d), false)
+	from, to := r.storagesOfCopy(d)
+	return streamKind(from, r.transferFormat(d), false) != streamKind(to, r.transferFormat(d), false)
 }
 
-// ends returns the storage of a volume that is copied, and its storage on the Target.
-func (r *Migration) ends(d *homelabv1.Drive) (from, to *homelabv1.Storage) {
+// storagesOfCopy returns the storage of a volume that is copied, and its storage on the Target.
+func (r *Migration) storagesOfCopy(d *homelabv1.Drive) (from, to *homelabv1.Storage) {
 	name := parse.Storage(d.GetVolid())
 	return r.g.Host.Storages[name], r.g.Target.Storages[r.planned[name]]
 }
 
-// format returns the format that a volume has when it is sent.
-func (r *Migration) format(d *homelabv1.Drive) string {
+// transferFormat returns the format that a volume has when it is sent.
+func (r *Migration) transferFormat(d *homelabv1.Drive) string {
 	if slices.Contains(r.Unlinks, d.GetSlot()) {
 		return "raw"
 	}
 	return parse.Format(d.GetVolid())
 }
 
-// stream returns the kind of stream in which a storage exports and imports a volume, or "" if it has none.
-func stream(s *homelabv1.Storage, format string, withSnapshots bool) string {
+// streamKind returns the kind of stream in which a storage exports and imports a volume, or "" if it has none.
+func streamKind(s *homelabv1.Storage, format string, withSnapshots bool) string {
 	switch kind := s.GetType(); {
 	case kind == "zfspool" || kind == "zfs":
 		return kind
@@ -271,16 +271,16 @@ func stream(s *homelabv1.Storage, format string, withSnapshots bool) string {
 	return format
 }
 
-// room returns the bytes that the route needs on each storage of the guest's host and of its Target. A mirror may
+// spaceNeeded returns the bytes that the route needs on each storage of the guest's host and of its Target. A mirror may
 // write the whole disk, also to thin storage. The copy of a thin clone cannot exceed what its storage holds.
-func (r *Migration) room() (here, there map[string]int64) {
+func (r *Migration) spaceNeeded() (here, there map[string]int64) {
 	here = map[string]int64{}
 	there = map[string]int64{}
 	for _, d := range r.local {
-		from, _ := r.ends(d)
+		from, _ := r.storagesOfCopy(d)
 		size := d.GetSizeBytes()
 		switch to := r.planned[from.GetName()]; {
-		case r.replicates(d):
+		case r.isVolumeReplicated(d):
 		case r.grows:
 			there[to] += max(size, r.g.Disks().WantedSize(d.GetSlot()))
 		default:

@@ -77,9 +77,9 @@ func newSymptom(signal Signal, name, evidence string) Symptom {
 	return Symptom{Signal: signal, Text: human.Join(": ", name, evidence), parts: symptomText{name, evidence}}
 }
 
-// sense returns the signals of a guest that has a VM, the most important first. blind are the signals that
+// detectSymptoms returns the signals of a guest that has a VM, the most important first. blind are the signals that
 // could not be checked.
-func sense(st *State, g *Guest) (seen []Symptom, blind []Signal) {
+func detectSymptoms(st *State, g *Guest) (seen []Symptom, blind []Signal) {
 	vm := g.VM
 	if !fact.IsYes(vm.GetReadable()) || g.Want.Standby() {
 		return nil, allSignals
@@ -88,13 +88,13 @@ func sense(st *State, g *Guest) (seen []Symptom, blind []Signal) {
 	add := func(s Signal, name, evidence string) { seen = append(seen, newSymptom(s, name, evidence)) }
 	switch vm.GetPower() {
 	case homelabv1.Power_POWER_STOPPED:
-		stopped := g.howStopped()
+		stopped := g.stoppedSymptom()
 		if why := g.Record.StartFailure; why != "" {
 			stopped = newSymptom(SignalStopped, "stopped", "the start failed: "+why)
 		}
 		return []Symptom{stopped}, nil
 	case homelabv1.Power_POWER_PAUSED:
-		return []Symptom{howPaused(vm)}, nil
+		return []Symptom{pausedSymptom(vm)}, nil
 	case homelabv1.Power_POWER_RUNNING:
 	case homelabv1.Power_POWER_ABSENT, homelabv1.Power_POWER_UNSPECIFIED:
 		if !fact.IsYes(vm.GetProcess()) {
@@ -115,7 +115,7 @@ func sense(st *State, g *Guest) (seen []Symptom, blind []Signal) {
 		add(SignalWrongMachine, "another machine answers at its address", look.GetSsh().GetReason())
 	case why == sshRefused || why == SSHAuth:
 		add(SignalSSHRefused, "SSH refuses the connection", look.GetSsh().GetReason())
-	case !sshSilent(why):
+	case !isSSHUnreachable(why):
 	case fact.IsNo(vm.GetGuestAgent()):
 		add(SignalSilent, "neither the QEMU guest agent nor SSH responds", look.GetSsh().GetReason())
 	case !fact.IsYes(vm.GetGuestAgent()):
@@ -142,7 +142,7 @@ func sense(st *State, g *Guest) (seen []Symptom, blind []Signal) {
 	if u := g.Uses; u.Old != "" {
 		add(SignalWrongAddress, "", u.Why)
 	}
-	more, less := senseK3s(st, g)
+	more, less := detectK3sSymptoms(st, g)
 	return append(seen, more...), append(blind, less...)
 }
 
@@ -162,10 +162,10 @@ func unexpectedAddress(g *Guest) string {
 	return fmt.Sprintf("its address is %s, but the Spec says %s", at[0], cmp.Or(want.NICs[0].Address, g.Want.NICs[0].Address).Addr())
 }
 
-// senseK3s returns the signals of a node's k3s. While the API does not answer, only a dead k3s counts. While etcd
+// detectK3sSymptoms returns the signals of a node's k3s. While the API does not answer, only a dead k3s counts. While etcd
 // is full, nothing counts: Nodes cannot report, and k3s ends whenever it cannot renew a lease. Nor does it while there are
 // several clusters, or for a stray: no restart helps there.
-func senseK3s(st *State, g *Guest) (seen []Symptom, blind []Signal) {
+func detectK3sSymptoms(st *State, g *Guest) (seen []Symptom, blind []Signal) {
 	if !g.Want.IsK3sNode() || !g.Record.Joined {
 		return nil, nil
 	}
@@ -246,18 +246,18 @@ func k3sWarning(st *State, g *Guest) blocker.Reason {
 	return reason.With(remediation.Restart.To("to renew the certificates", g.Name))
 }
 
-// sshSilent reports whether SSH failed as it does when a machine hangs. A machine that refuses the
+// isSSHUnreachable reports whether SSH failed as it does when a machine hangs. A machine that refuses the
 // connection is running.
-func sshSilent(why string) bool {
+func isSSHUnreachable(why string) bool {
 	return why == sshFiltered || why == sshUnreachable || why == sshTimeout
 }
 
 // taskSlack allows for Proxmox's task times, which are whole seconds of the host's clock.
 const taskSlack = 3 * time.Second
 
-// howStopped says how and when a VM stopped, as far as that is known. It ignores a stop task from before the
+// stoppedSymptom says how and when a VM stopped, as far as that is known. It ignores a stop task from before the
 // guest was last healthy.
-func (g *Guest) howStopped() Symptom {
+func (g *Guest) stoppedSymptom() Symptom {
 	switch rec := g.Record; {
 	case rec.RestsOnPurpose():
 		return newSymptom(SignalStopped, oldtext.StoppedOnPurpose, "")
@@ -267,7 +267,7 @@ func (g *Guest) howStopped() Symptom {
 
 	t := g.VM.GetLastStop()
 	since := g.Host.Time(t.GetEnded())
-	if since.IsZero() || since.Before(g.Record.Began) || g.healthyAfter(since.Add(taskSlack)) {
+	if since.IsZero() || since.Before(g.Record.Began) || g.wasHealthyAfter(since.Add(taskSlack)) {
 		return newSymptom(SignalStopped, "stopped", "crashed, or shut down from inside the VM")
 	}
 
@@ -278,7 +278,7 @@ func (g *Guest) howStopped() Symptom {
 
 // ShutDown reports whether somebody shut the VM down cleanly through Proxmox.
 func (g *Guest) ShutDown() bool {
-	since := g.howStopped().Since
+	since := g.stoppedSymptom().Since
 	return g.Situation == Stopped && !since.IsZero() && g.VM.GetLastStop().GetType() == "qmshutdown"
 }
 
@@ -295,10 +295,10 @@ func (st *State) OffOnPurpose(g *Guest) bool {
 // OffSinceBoot reports whether a VM went down with its host and has not been started since.
 func (st *State) OffSinceBoot(g *Guest) bool {
 	boot := st.Now.Add(-time.Duration(g.Host.Obs.GetUptimeSeconds()) * time.Second)
-	return boot.Before(st.Now) && g.healthyAfter(time.Time{}) && !g.healthyAfter(boot) && !g.Host.Time(g.VM.GetLastStop().GetEnded()).After(boot)
+	return boot.Before(st.Now) && g.wasHealthyAfter(time.Time{}) && !g.wasHealthyAfter(boot) && !g.Host.Time(g.VM.GetLastStop().GetEnded()).After(boot)
 }
 
-func howPaused(vm *homelabv1.VirtualMachine) Symptom {
+func pausedSymptom(vm *homelabv1.VirtualMachine) Symptom {
 	switch vm.GetQemuStatus() {
 	case "io-error":
 		return newSymptom(SignalIOError, "", "paused by an I/O error of its disk")

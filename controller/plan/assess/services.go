@@ -38,7 +38,7 @@ func findServices(st *State, h *inventory.Host) (all []Service) {
 
 	residents := st.Instances(h)
 	for _, p := range providers {
-		s, matters := locate(st, h, p.Provider, residents)
+		s, matters := locateProvider(st, h, p.Provider, residents)
 		if !matters {
 			continue
 		}
@@ -82,15 +82,15 @@ func providersAround(st *State, h *inventory.Host) (all []provider) {
 	return all
 }
 
-// locate finds a provider. matters is false if it is elsewhere.
-func locate(st *State, h *inventory.Host, p *homelabv1.Provider, residents []*Instance) (s Service, matters bool) {
+// locateProvider finds a provider. matters is false if it is elsewhere.
+func locateProvider(st *State, h *inventory.Host, p *homelabv1.Provider, residents []*Instance) (s Service, matters bool) {
 	s = Service{Storage: p.GetStorage(), Server: p.GetServer()}
 	elsewhere := fact.IsNo(p.GetHere())
 	mayHide := len(p.GetAddresses()) == 0
 	justStopped := false
 
 	for _, r := range residents {
-		switch provides := overlap(r.Addresses, p.GetAddresses()); {
+		switch provides := haveCommonItem(r.Addresses, p.GetAddresses()); {
 		case !r.Runs:
 			justStopped = justStopped || provides
 		case provides && r.Host == h.Name:
@@ -103,10 +103,10 @@ func locate(st *State, h *inventory.Host, p *homelabv1.Provider, residents []*In
 		}
 	}
 
-	if overlap(addressesOfHost(st, h), p.GetAddresses()) || (fact.IsYes(p.GetHere()) && !justStopped) {
+	if haveCommonItem(addressesOfHost(st, h), p.GetAddresses()) || (fact.IsYes(p.GetHere()) && !justStopped) {
 		return s, true
 	}
-	isOtherHost := slices.ContainsFunc(st.Fleet.Order, func(on *inventory.Host) bool { return overlap(addressesOfHost(st, on), p.GetAddresses()) })
+	isOtherHost := slices.ContainsFunc(st.Fleet.Order, func(on *inventory.Host) bool { return haveCommonItem(addressesOfHost(st, on), p.GetAddresses()) })
 	s.Unknown = true
 	return s, mayHide && !elsewhere && !isOtherHost
 }
@@ -122,7 +122,7 @@ func addressesOfHost(st *State, h *inventory.Host) []string {
 	return all
 }
 
-func overlap(a, b []string) bool {
+func haveCommonItem(a, b []string) bool {
 	return slices.ContainsFunc(a, func(s string) bool { return slices.Contains(b, s) })
 }
 
@@ -146,7 +146,7 @@ func (st *State) NASOf(g *Guest) (all []*Guest) {
 		return nil
 	}
 	for _, other := range st.Guests {
-		if other.Name != g.Name && other.VM != nil && overlap(other.Addresses(), servers) {
+		if other.Name != g.Name && other.VM != nil && haveCommonItem(other.Addresses(), servers) {
 			all = append(all, other)
 		}
 	}

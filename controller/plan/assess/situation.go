@@ -30,8 +30,8 @@ const (
 	Booted       Situation = "booted"
 )
 
-// classify sets the guest's situation, VM and probe result.
-func classify(st *State, g *Guest) {
+// classifyGuest sets the guest's situation, VM and probe result.
+func classifyGuest(st *State, g *Guest) {
 	g.VMID = int32(g.Want.VMID)
 	g.Situation, g.Blocked = situationOf(st, g)
 	if g.Host != nil && g.Host.Drained {
@@ -158,7 +158,7 @@ func interruptedCreation(st *State, g *Guest) (Situation, blocker.Reason) {
 	switch {
 	case mine && first.Intent.GetDestroying() && !there.GetHalfBuilt():
 		return "", blocker.Reason{} // its destruction has begun, but the VM is still complete
-	case mine && !locked && (there.GetLock() != "" || !powerKnown(there)):
+	case mine && !locked && (there.GetLock() != "" || !isPowerKnown(there)):
 		return "", blocker.Reason{} // the VM is locked or its state is unknown, which blocks it anyway
 	case mine && !locked && !there.GetHalfBuilt():
 		return Unfinished, blocker.Reason{}
@@ -177,8 +177,8 @@ func interruptedCreation(st *State, g *Guest) (Situation, blocker.Reason) {
 	return HalfBuilt, blocker.Reason{}
 }
 
-// powerKnown reports whether the VM is known to be running or stopped.
-func powerKnown(vm *homelabv1.VirtualMachine) bool {
+// isPowerKnown reports whether the VM is known to be running or stopped.
+func isPowerKnown(vm *homelabv1.VirtualMachine) bool {
 	return fact.IsYes(vm.GetReadable()) && (vm.GetPower() == homelabv1.Power_POWER_RUNNING || vm.GetPower() == homelabv1.Power_POWER_STOPPED)
 }
 

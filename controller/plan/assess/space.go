@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// roomForData returns what the guest's data disks need beyond their present size.
-func roomForData(g *Guest) capacity.StorageBytes {
+// spaceNeededByDataDisks returns what the guest's data disks need beyond their present size.
+func spaceNeededByDataDisks(g *Guest) capacity.StorageBytes {
 	need := capacity.StorageBytes{}
 	for _, d := range g.Want.DataDisks {
 		name, ok := g.Host.Want.Storage(d.Storage)
@@ -45,9 +45,9 @@ func (cp *Capacity) newVM(g *Guest) capacity.NewVM {
 	return vm
 }
 
-// roomForNewVM returns what a new VM's disks need, and its images and template as far as that is known.
-func (cp *Capacity) roomForNewVM(g *Guest) capacity.StorageBytes {
-	need := roomForData(g)
+// spaceNeededByNewVM returns what a new VM's disks need, and its images and template as far as that is known.
+func (cp *Capacity) spaceNeededByNewVM(g *Guest) capacity.StorageBytes {
+	need := spaceNeededByDataDisks(g)
 	cp.account.AddNewVM(need, g.Host, new(cp.newVM(g)))
 	return need
 }
@@ -69,13 +69,13 @@ func (cp *Capacity) ReserveSystemDisk(g *Guest) {
 
 // CheckDataDisks adds what the host's storages lack for the guest's new or larger data disks, beside a larger system disk.
 func (cp *Capacity) CheckDataDisks(g *Guest, f *blocker.Reasons) {
-	cp.checkStorages(g, withSystemGrowth(roomForData(g), g), nil, f)
+	cp.checkStorages(g, withSystemGrowth(spaceNeededByDataDisks(g), g), nil, f)
 }
 
 // ReserveDataDisks reserves room for the guest's new or larger data disks.
 func (cp *Capacity) ReserveDataDisks(g *Guest) {
 	if len(g.Want.DataDisks) > 0 {
-		cp.account.Take(g.Host, roomForData(g))
+		cp.account.Take(g.Host, spaceNeededByDataDisks(g))
 	}
 }
 
@@ -84,11 +84,11 @@ func (cp *Capacity) ReserveDataDisks(g *Guest) {
 func (cp *Capacity) ReserveBeside(g *Guest, old *homelabv1.Disk) string {
 	name := old.GetStorage()
 	free := cp.account.Left(g.Host, name)
-	need := cp.roomForNewVM(g)[name]
+	need := cp.spaceNeededByNewVM(g)[name]
 	if need > free {
 		return fmt.Sprintf("storage %s has no space for both the old and the new disk (%s free, %s needed)", name, human.SizeBelow(free, need), human.Size(need))
 	}
-	disks := roomForData(g)
+	disks := spaceNeededByDataDisks(g)
 	vm := cp.newVM(g)
 	disks[vm.Storage] += vm.SystemDisk(g.Host)
 	cp.account.Take(g.Host, capacity.StorageBytes{name: disks[name]})

@@ -67,7 +67,7 @@ func findStartObstacles(st *State, g *Guest) (all []startObstacle) {
 	}
 
 	for _, d := range g.VM.GetDrives() {
-		fault := storageFault(h, d.GetVolid())
+		fault := whyStorageUnusable(h, d.GetVolid())
 		generated := parse.Drive{Volid: d.GetVolid(), CDROM: d.GetCdrom()}.CloudInit()
 		switch slot := d.GetSlot(); {
 		case slot == "" || parse.Unused(slot) || g.Pending(slot):
@@ -85,13 +85,13 @@ func findStartObstacles(st *State, g *Guest) (all []startObstacle) {
 	for _, volid := range g.VM.GetSnippets() {
 		switch volid {
 		case own: // the host agent writes these three again
-			add("", "the cloud-init snippet", storageFault(h, volid))
+			add("", "the cloud-init snippet", whyStorageUnusable(h, volid))
 		case mark.MetaDataOf(own), mark.NetworkDataOf(own):
 		default:
-			add("", "snippet "+volid, snippetFault(h, volid))
+			add("", "snippet "+volid, whySnippetUnusable(h, volid))
 		}
 	}
-	add("hookscript", "hook script "+hw.GetHookscript(), snippetFault(h, hw.GetHookscript()))
+	add("hookscript", "hook script "+hw.GetHookscript(), whySnippetUnusable(h, hw.GetHookscript()))
 
 	for _, nic := range hw.GetNics() {
 		if name := nic.GetBridge(); name != "" && h.Bridges[name] == nil && fact.IsYes(h.Obs.GetBridgesKnown()) {
@@ -128,8 +128,8 @@ func findMissingDevices(h *inventory.Host, hw *homelabv1.Hardware) (all []startO
 	return all
 }
 
-// storageFault says why a volume's storage cannot be used, or returns "". A storage that hangs is not proven to be missing.
-func storageFault(h *inventory.Host, volid string) string {
+// whyStorageUnusable says why a volume's storage cannot be used, or returns "". A storage that hangs is not proven to be missing.
+func whyStorageUnusable(h *inventory.Host, volid string) string {
 	name := parse.Storage(volid)
 	switch s := h.Storages[name]; {
 	case name == "" || !fact.IsYes(h.Obs.GetStoragesKnown()):
@@ -141,12 +141,12 @@ func storageFault(h *inventory.Host, volid string) string {
 	return ""
 }
 
-func snippetFault(h *inventory.Host, volid string) string {
+func whySnippetUnusable(h *inventory.Host, volid string) string {
 	storage, file := parse.Snippet(volid)
 	s := h.Storages[storage]
 	listed := fact.IsYes(s.GetHookScriptsKnown()) && h.Obs.GetPlacesSnippets()
 	if listed && !slices.Contains(s.GetSnippets(), file) && !slices.Contains(s.GetHookScripts(), file) {
 		return "does not exist"
 	}
-	return storageFault(h, volid)
+	return whyStorageUnusable(h, volid)
 }

@@ -99,10 +99,10 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 
 	markDrained(st, seen)
 	st.Cluster = clusterOf(want, seen, st.Fleet.Order)
-	st.Work = workOf(st)
+	st.Work = pendingWorkOf(st)
 	st.Images = imagesOf(st)
-	st.Kept = keptDisks(st)
-	st.left = leftTheSpec(st)
+	st.Kept = retainedDisks(st)
+	st.left = droppedGuestNames(st)
 	st.droppedAt = addressesOfDropped(st)
 	st.formerNames = formerNames(st)
 
@@ -131,8 +131,8 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 		}
 	}
 	st.InRecreation = serverInRecreation(st)
-	if !st.dataOnlyInSnapshot() {
-		st.Cluster.Lost = st.Quorum.clusterLost()
+	if !st.isDataOnlyInSnapshot() {
+		st.Cluster.Lost = st.Quorum.whyClusterLost()
 		st.ClusterExists = st.Spec.K3s != nil && clusterExists(st)
 	}
 	st.VIPProvider = vipProvider(st)
@@ -146,7 +146,7 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 	st.Quorum.TooFewRun = st.Quorum.tooFewRun()
 	st.Quorum.Apart = st.Quorum.checkApart()
 	st.Failures = countFailures(st)
-	st.UnhealthyMembers = unhealthyMembers(st)
+	st.UnhealthyMembers = unhealthyNodes(st)
 	return st
 }
 

@@ -124,7 +124,7 @@ func largestKey(g *Guest, storage string) string {
 	if name, _ := g.Host.Want.Storage(KindDisks); name == storage {
 		system = max(g.Want.Disk-g.Disks().System().GetSizeBytes(), 0)
 	}
-	if roomForData(g)[storage] > system {
+	if spaceNeededByDataDisks(g)[storage] > system {
 		return "dataDisks"
 	}
 	return "disk"

@@ -26,7 +26,7 @@ func (im *Images) Template(g *Guest, sha256 string) *homelabv1.VirtualMachine {
 	var shared *homelabv1.VirtualMachine
 	for _, p := range im.st.Fleet.Ours[mark.TemplateName(sha256)] {
 		switch own := p.Host == g.Host.Name; {
-		case !own && (shared != nil || im.site(p.Host) != im.site(g.Host.Name)), !p.VM.GetTemplate() || !im.suits(g, p, sha256):
+		case !own && (shared != nil || im.cloneGroup(p.Host) != im.cloneGroup(g.Host.Name)), !p.VM.GetTemplate() || !im.suitsGuest(g, p, sha256):
 		case own:
 			return p.VM
 		case p.VM.GetLock() == "" && im.TemplateIntent(p.Host, sha256) == nil && !im.TemplateBegun(g, sha256):
@@ -39,7 +39,7 @@ func (im *Images) Template(g *Guest, sha256 string) *homelabv1.VirtualMachine {
 // UnfinishedTemplate returns a complete VM that only remains to be converted into a template, or nil.
 func (im *Images) UnfinishedTemplate(g *Guest, sha256 string) *homelabv1.VirtualMachine {
 	for _, p := range im.st.Fleet.Ours[mark.TemplateName(sha256)] {
-		if p.Host == g.Host.Name && im.suits(g, p, sha256) && p.VM.GetLock() == "" {
+		if p.Host == g.Host.Name && im.suitsGuest(g, p, sha256) && p.VM.GetLock() == "" {
 			return p.VM
 		}
 	}
@@ -51,9 +51,9 @@ func (im *Images) TemplateBegun(g *Guest, sha256 string) bool {
 	return im.UnfinishedTemplate(g, sha256) != nil || im.TemplateIntent(g.Host.Name, sha256) != nil
 }
 
-// suits reports whether a complete VM has its disk on the guest's storage, and no larger than the guest's. The size of an
+// suitsGuest reports whether a complete VM has its disk on the guest's storage, and no larger than the guest's. The size of an
 // interrupted one does not count, because it must be finished first.
-func (im *Images) suits(g *Guest, p inventory.Place, sha256 string) bool {
+func (im *Images) suitsGuest(g *Guest, p inventory.Place, sha256 string) bool {
 	disks, _ := g.Host.Want.Storage(KindDisks)
 	open := im.TemplateIntent(p.Host, sha256)
 	interrupted := open != nil && open.Intent.GetIdentity().GetVmid() == p.VM.GetVmid()
@@ -62,9 +62,9 @@ func (im *Images) suits(g *Guest, p inventory.Place, sha256 string) bool {
 	})
 }
 
-// site names the group of hosts that clone each other's templates: the nodes of a PVE cluster that take steps, and have
+// cloneGroup names the group of hosts that clone each other's templates: the nodes of a PVE cluster that take steps, and have
 // their disks on one shared storage. Any other host is a group of its own.
-func (im *Images) site(host string) string {
+func (im *Images) cloneGroup(host string) string {
 	h := im.st.Fleet.Hosts[host]
 	usable := h != nil && h.Want != nil && h.Want.Enabled && !h.Blocked.Blocks()
 	if !usable || !h.Obs.GetSharesTemplates() {
@@ -79,7 +79,7 @@ func (im *Images) site(host string) string {
 
 // SharedTemplateKey is like TemplateKey, but the same for all hosts that clone each other's templates.
 func (im *Images) SharedTemplateKey(g *Guest, c *ImageChoice) string {
-	return "shared " + c.TemplateID(im.site(g.Host.Name))
+	return "shared " + c.TemplateID(im.cloneGroup(g.Host.Name))
 }
 
 // TemplateIntent returns the interrupted creation of a template on a host, or nil.
@@ -101,8 +101,10 @@ func (im *Images) CanRollBack(open *Intent) bool {
 	return abandoned && hostReady && !im.st.GuardRollBack(open).Blocks()
 }
 
-// sharing counts the Spec's guests with the same image and host as g, including g.
-func (im *Images) sharing(g *Guest) int { return im.guests[[2]string{g.Want.Host, g.Want.Image}] }
+// countGuestsSharingImage counts the Spec's guests with the same image and host as g, including g.
+func (im *Images) countGuestsSharingImage(g *Guest) int {
+	return im.guests[[2]string{g.Want.Host, g.Want.Image}]
+}
 
 // TemplateKey identifies the template that a guest needs: one for each host, image and storage.
 func TemplateKey(g *Guest, c *ImageChoice) string {
@@ -140,7 +142,7 @@ func CloneKindOn(s *homelabv1.Storage, g *spec.Guest, shares bool) homelabv1.Clo
 // CloneKind returns how the guest's system disk is created.
 func (cp *Capacity) CloneKind(g *Guest) homelabv1.CloneKind {
 	disks, _ := g.Host.Want.Storage(KindDisks)
-	kind := CloneKindOn(g.Host.Storages[disks], g.Want, cp.st.Images.sharing(g) > 1)
+	kind := CloneKindOn(g.Host.Storages[disks], g.Want, cp.st.Images.countGuestsSharingImage(g) > 1)
 	if kind != homelabv1.CloneKind_CLONE_KIND_LINKED || g.Want.Clone == spec.CloneLinked {
 		return kind
 	}
@@ -158,7 +160,7 @@ func (cp *Capacity) reserveTemplates() {
 		if image == nil || g.Host == nil || g.Want.Clone == spec.CloneOff {
 			continue
 		}
-		if g.Want.Clone == spec.CloneLinked || g.Want.Clone == spec.CloneFull || cp.st.Images.sharing(g) > 1 {
+		if g.Want.Clone == spec.CloneLinked || g.Want.Clone == spec.CloneFull || cp.st.Images.countGuestsSharingImage(g) > 1 {
 			cp.VMIDs.Template(g, cp.st.Images.current[image.Name])
 		}
 	}

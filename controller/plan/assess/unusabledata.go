@@ -39,32 +39,32 @@ func (d UnusableData) Ways(guest string) []remediation.Way {
 	return []remediation.Way{remediation.Rejoin.To("to move the node's data aside and rejoin it", guest)}
 }
 
-// givenUp reports whether a guest still has the k3s of a cluster that was given up. A member name that the record lacks
+// hasDiscardedClusterData reports whether a guest still has the k3s of a cluster that was given up. A member name that the record lacks
 // is newer than the record.
-func givenUp(r *records.Guest, k *homelabv1.K3SLook) bool {
+func hasDiscardedClusterData(r *records.Guest, k *homelabv1.K3SLook) bool {
 	name := cluster.SelfName(k)
 	mayBeRecorded := name == "" || len(r.EtcdMembers) == 0 || slices.Contains(r.EtcdMembers, name)
 	return r.GivenUp && !LacksK3s(k) && mayBeRecorded
 }
 
-// superseded reports whether a server has the data of one of its earlier etcd members.
-func superseded(r *records.Guest, k *homelabv1.K3SLook) bool {
+// hasSupersededData reports whether a server has the data of one of its earlier etcd members.
+func hasSupersededData(r *records.Guest, k *homelabv1.K3SLook) bool {
 	i := slices.Index(r.EtcdMembers, cluster.SelfName(k))
 	return i >= 0 && i < len(r.EtcdMembers)-1
 }
 
-// removed reports whether a person took a server out of the cluster, and it still has data.
-func removed(r *records.Guest, k *homelabv1.K3SLook) bool {
+// isRemovedServer reports whether a person took a server out of the cluster, and it still has data.
+func isRemovedServer(r *records.Guest, k *homelabv1.K3SLook) bool {
 	return r.Lifecycle().Membership == records.RemovedMember && fact.IsYes(k.GetServerData())
 }
 
-// markOld marks the answers of guests with old data. If all servers went back to earlier members, as when all their VMs
+// markOldData marks the answers of guests with old data. If all servers went back to earlier members, as when all their VMs
 // were restored, those members are the cluster.
-func markOld(want Desired, answers []cluster.Answer) {
+func markOldData(want Desired, answers []cluster.Answer) {
 	back := map[string]bool{}
 	for _, a := range answers {
 		if cluster.SelfName(a.Look) != "" {
-			back[a.Who] = superseded(new(want.Guests[a.Who]), a.Look)
+			back[a.Who] = hasSupersededData(new(want.Guests[a.Who]), a.Look)
 		}
 	}
 
@@ -79,7 +79,7 @@ func markOld(want Desired, answers []cluster.Answer) {
 	for i, a := range answers {
 		r := want.Guests[a.Who]
 		aloneWentBack := back[a.Who] && someStayed
-		answers[i].Old = givenUp(&r, a.Look) || removed(&r, a.Look) || aloneWentBack
+		answers[i].Old = hasDiscardedClusterData(&r, a.Look) || isRemovedServer(&r, a.Look) || aloneWentBack
 		answers[i].Rejoins = want.Operation.Is(OpRejoin) && want.Operation.Names(a.Who)
 	}
 }
@@ -103,7 +103,7 @@ func (st *State) UnusableData(g *Guest) UnusableData {
 		return UnusableData{Why: "the node's etcd data is older than the cluster expects", Proven: true}
 	case c.Lists(name), fact.IsYes(member.GetHealthy()) && name == "":
 		return UnusableData{}
-	case givenUp(g.Record, k):
+	case hasDiscardedClusterData(g.Record, k):
 		return UnusableData{Why: "the node belongs to the old cluster, which was discarded", Proven: true}
 	case g.Record.OlderCopy && fact.IsYes(c.API): // otherwise the copy may be all that is left of the cluster
 		return UnusableData{Why: "the k3s data is from an older copy of the VM, which the cluster no longer knows", Proven: true}
@@ -114,18 +114,18 @@ func (st *State) UnusableData(g *Guest) UnusableData {
 	case fact.IsYes(member.GetHealthy()) && member.GetId() == k.GetEtcd().GetSelfId():
 		return UnusableData{Why: "the old cluster has overwritten the restored data on this server", Overwritten: true}
 	}
-	return unlisted(g, name, member != nil)
+	return judgeUnlistedServer(g, name, member != nil)
 }
 
-// unlisted judges a server whose etcd member the cluster does not have. replaced is true if it has another member of
+// judgeUnlistedServer judges a server whose etcd member the cluster does not have. replaced is true if it has another member of
 // that guest.
-func unlisted(g *Guest, name string, replaced bool) UnusableData {
+func judgeUnlistedServer(g *Guest, name string, replaced bool) UnusableData {
 	r := g.Record
 	k := g.Look.GetK3S()
 	switch recorded := slices.Contains(r.EtcdMembers, name); {
-	case superseded(r, k), !r.Joined && recorded && replaced, !r.Joined && r.Disk.UUID != "":
+	case hasSupersededData(r, k), !r.Joined && recorded && replaced, !r.Joined && r.Disk.UUID != "":
 		return UnusableData{Why: "the node has the data of an earlier etcd member, " + name, Proven: true}
-	case removed(r, k), recorded && !replaced:
+	case isRemovedServer(r, k), recorded && !replaced:
 		return UnusableData{Why: "the node was removed from the cluster, but still has etcd data", Proven: true}
 	case g.FullyRecorded() && !r.Joined:
 		return UnusableData{} // its join did not finish

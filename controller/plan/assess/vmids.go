@@ -23,9 +23,9 @@ func assignVMIDs(st *State, taken map[int32]bool) {
 			g.VMID = ours[0].VM.GetVmid()
 			continue
 		case g.VMID != 0:
-			g.NoVMID = vmidConflict(st, claims, g, g.VMID)
+			g.NoVMID = checkVMIDConflict(st, claims, g, g.VMID)
 			continue
-		case g.Record.VMID != 0 && g.Lost == nil && !vmidConflict(st, claims, g, g.Record.VMID).Blocks():
+		case g.Record.VMID != 0 && g.Lost == nil && !checkVMIDConflict(st, claims, g, g.Record.VMID).Blocks():
 			g.VMID = g.Record.VMID
 			continue
 		}
@@ -102,9 +102,9 @@ func vmidClaimsOf(st *State) vmidClaims {
 	return claims
 }
 
-// vmidConflict returns why a guest without a VM cannot have a VMID. Its own half-built VM is no conflict, because that is
+// checkVMIDConflict returns why a guest without a VM cannot have a VMID. Its own half-built VM is no conflict, because that is
 // rolled back first.
-func vmidConflict(st *State, claims vmidClaims, g *Guest, vmid int32) blocker.Reason {
+func checkVMIDConflict(st *State, claims vmidClaims, g *Guest, vmid int32) blocker.Reason {
 	refuse := func(format string, args ...any) blocker.Reason { return blocker.Refused(fmt.Sprintf(format, args...)) }
 	own := func(host string) bool {
 		return g.Abandoned != nil && g.Abandoned.Intent.GetIdentity().GetVmid() == vmid && g.Abandoned.Host.Name == host
@@ -188,8 +188,8 @@ func (pool *VMIDPool) clone() *VMIDPool {
 	return &c
 }
 
-// take reserves a VMID, and reports whether it was free.
-func (pool *VMIDPool) take(id int) (vmid int32, ok bool) {
+// reserveVMID reserves a VMID, and reports whether it was free.
+func (pool *VMIDPool) reserveVMID(id int) (vmid int32, ok bool) {
 	vmid = int32(id)
 	if pool.taken[vmid] || pool.st.Protected(vmid) {
 		return 0, false
@@ -209,7 +209,7 @@ func (pool *VMIDPool) ReserveHolder(g *Guest) bool {
 		return true
 	}
 	for ; pool.st.Spec.VMIDs.Contains(pool.next); pool.next++ {
-		if vmid, ok := pool.take(pool.next); ok {
+		if vmid, ok := pool.reserveVMID(pool.next); ok {
 			pool.placeholders[g.Name] = records.Holder{VMID: vmid}
 			return true
 		}
@@ -222,12 +222,12 @@ func (pool *VMIDPool) ReserveHolder(g *Guest) bool {
 func (pool *VMIDPool) RollbackDiskVM(g *Guest) int32 {
 	last := g.Record.RollbackDiskVM
 	if k, ok := mark.KeptOf(last.Name); ok && k.UUID == g.VM.GetUuid() {
-		if vmid, free := pool.take(int(last.VMID)); free {
+		if vmid, free := pool.reserveVMID(int(last.VMID)); free {
 			return vmid
 		}
 	}
 	for ; pool.st.Spec.VMIDs.Contains(pool.nextRollback); pool.nextRollback-- {
-		if vmid, ok := pool.take(pool.nextRollback); ok {
+		if vmid, ok := pool.reserveVMID(pool.nextRollback); ok {
 			return vmid
 		}
 	}
@@ -250,7 +250,7 @@ func (pool *VMIDPool) Template(g *Guest, c *ImageChoice) int32 {
 	vmid := pool.templates[key]
 	for ; vmid == 0 && sp.Templates.Contains(pool.nextTemplate); pool.nextTemplate++ {
 		if !sp.VMIDs.Contains(pool.nextTemplate) {
-			vmid, _ = pool.take(pool.nextTemplate)
+			vmid, _ = pool.reserveVMID(pool.nextTemplate)
 			pool.templates[key] = vmid
 		}
 	}

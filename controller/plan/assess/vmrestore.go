@@ -70,12 +70,12 @@ func (st *State) ToRestore(g *Guest) remediation.Way {
 
 	switch sameVM := a.GetUuid() == g.Record.UUID; {
 	case sameVM && g.hasLostVM() && len(g.Holders) == 0:
-		return way.FollowedBy(toRestoreLostVM(st, g, h, a))
-	case sameVM && g.VM != nil && h == g.Host && !holdsMore(st, g, a):
+		return way.FollowedBy(restoreLostVMFix(st, g, h, a))
+	case sameVM && g.VM != nil && h == g.Host && !restoreMayDestroyData(st, g, a):
 		return way.Then(remediation.Stop, g.Name).
-			FollowedBy(qmrestore(h, a, "then replace all disks of the VM", g.VMID, "--force 1")).FollowedBy(toTakeBack(st, g, a))
+			FollowedBy(qmrestoreFix(h, a, "then replace all disks of the VM", g.VMID, "--force 1")).FollowedBy(reclaimFix(st, g, a))
 	}
-	return way.FollowedBy(toCopyFiles(st, h, v))
+	return way.FollowedBy(copyFilesFix(st, h, v))
 }
 
 // hostWithBackup returns a host that can read a backup, preferably the guest's, or nil.
@@ -90,8 +90,8 @@ func hostWithBackup(st *State, g *Guest, b *homelabv1.VolumeBackup) *inventory.H
 
 func isUsable(s *homelabv1.Storage) bool { return s != nil && !fact.IsNo(s.GetActive()) }
 
-// holdsMore reports whether a restore over the guest's VM may destroy anything but a system disk without data.
-func holdsMore(st *State, g *Guest, a *homelabv1.Archive) bool {
+// restoreMayDestroyData reports whether a restore over the guest's VM may destroy anything but a system disk without data.
+func restoreMayDestroyData(st *State, g *Guest, a *homelabv1.Archive) bool {
 	_, hasSystem := a.GetDisks()[diskslot.System]
 	hasVolumes := slices.ContainsFunc(st.CoverageOf(g.Name), func(v *homelabv1.VolumeStatus) bool { return !v.GetLost() })
 	hasFiles := !st.Cluster.ListsVolumes() || len(st.volumeFolders(g))+len(DataSlots(g.VM))+len(g.VM.GetSnapshots()) > 0
@@ -99,15 +99,15 @@ func holdsMore(st *State, g *Guest, a *homelabv1.Archive) bool {
 	return !hasSystem || hasVolumes || hasFiles || needsQuorum
 }
 
-func toRestoreLostVM(st *State, g *Guest, h *inventory.Host, a *homelabv1.Archive) remediation.Way {
-	way := qmrestore(h, a, "then restore the VM", a.GetVmid(), "")
+func restoreLostVMFix(st *State, g *Guest, h *inventory.Host, a *homelabv1.Archive) remediation.Way {
+	way := qmrestoreFix(h, a, "then restore the VM", a.GetVmid(), "")
 	for _, old := range h.Obs.GetClusterVmids() {
 		if old.GetVmid() == a.GetVmid() && old.GetUuid() == a.GetUuid() {
 			way = remediation.OnHost(h.Name, "then, if "+old.GetNode()+" stays off, release the VMID", "mv /etc/pve/nodes/%s/qemu-server/%d.conf /root/", old.GetNode(), a.GetVmid()).FollowedBy(way)
 		}
 	}
 
-	takeBack := toTakeBack(st, g, a)
+	takeBack := reclaimFix(st, g, a)
 	if h != g.Host {
 		way = way.FollowedBy(st.Set("then ", "guests."+g.Name+".host", h.Name))
 	}
@@ -117,8 +117,8 @@ func toRestoreLostVM(st *State, g *Guest, h *inventory.Host, a *homelabv1.Archiv
 	return way.FollowedBy(takeBack)
 }
 
-// toCopyFiles returns the fix that recovers a volume's files and leaves the guest's VM as it is.
-func toCopyFiles(st *State, h *inventory.Host, v *homelabv1.VolumeStatus) remediation.Way {
+// copyFilesFix returns the fix that recovers a volume's files and leaves the guest's VM as it is.
+func copyFilesFix(st *State, h *inventory.Host, v *homelabv1.VolumeStatus) remediation.Way {
 	const distance = 10_000 // from the VMIDs that people and Specs usually use
 
 	a := v.GetBackup().GetArchive()
@@ -126,13 +126,13 @@ func toCopyFiles(st *State, h *inventory.Host, v *homelabv1.VolumeStatus) remedi
 	for len(st.Fleet.Used[spare]) > 0 {
 		spare++
 	}
-	return qmrestore(h, a, "then restore to a spare VMID, which keeps the guest's other data", spare, "--unique 1").
+	return qmrestoreFix(h, a, "then restore to a spare VMID, which keeps the guest's other data", spare, "--unique 1").
 		FollowedBy(remediation.OnHost(h.Name, "the copy has the guest's address, so keep it off", "qm set %d --onboot 0 --name restored", spare)).
 		FollowedBy(remediation.Manual(fmt.Sprintf("then attach its disk %s to a running VM, and copy the files to %s", v.GetSlot(), v.GetPath())))
 }
 
-// qmrestore returns that command. It names a storage if the host lacks one of the saved disks' storages.
-func qmrestore(h *inventory.Host, a *homelabv1.Archive, purpose string, vmid int32, options string) remediation.Way {
+// qmrestoreFix returns that command. It names a storage if the host lacks one of the saved disks' storages.
+func qmrestoreFix(h *inventory.Host, a *homelabv1.Archive, purpose string, vmid int32, options string) remediation.Way {
 	line := human.Join(" ", fmt.Sprintf("qmrestore %s %d", a.GetVolid(), vmid), options)
 	for _, saved := range a.GetDisks() {
 		if !isUsable(h.Storages[saved]) {
@@ -144,8 +144,8 @@ func qmrestore(h *inventory.Host, a *homelabv1.Archive, purpose string, vmid int
 	return remediation.OnHost(h.Name, purpose, "%s", line)
 }
 
-// toTakeBack returns the command that puts a restored VM into service.
-func toTakeBack(st *State, g *Guest, a *homelabv1.Archive) remediation.Way {
+// reclaimFix returns the command that puts a restored VM into service.
+func reclaimFix(st *State, g *Guest, a *homelabv1.Archive) remediation.Way {
 	switch owner := ownerOf(st, a, g.Name); {
 	case a.GetMark() == "":
 		return remediation.Adopt.To("then", g.Name, "--vmid", fmt.Sprint(a.GetVmid())).Then(remediation.Apply)

@@ -25,7 +25,7 @@ func (st *State) Volumes() records.Volumes {
 	if listed, known := st.persistentVolumes(); known {
 		next = records.Volumes{Listed: st.Now}
 		for _, v := range listed {
-			next.All = append(next.All, recordOf(v, last.All))
+			next.All = append(next.All, volumeRecordOf(v, last.All))
 		}
 	}
 
@@ -37,8 +37,8 @@ func (st *State) Volumes() records.Volumes {
 	return next
 }
 
-// recordOf returns the record of a listed volume, with what the last records say of its folder.
-func recordOf(listed cluster.PersistentVolume, last []records.Volume) records.Volume {
+// volumeRecordOf returns the record of a listed volume, with what the last records say of its folder.
+func volumeRecordOf(listed cluster.PersistentVolume, last []records.Volume) records.Volume {
 	v := records.Volume{Name: listed.Name, Path: listed.Path, Created: listed.Created}
 	if len(listed.Nodes) == 1 {
 		v.Node = listed.Nodes[0]

@@ -17,13 +17,13 @@ import (
 // shows that it has none.
 func (st *State) volumeFolders(g *Guest) []cluster.Volume {
 	uuid := cmp.Or(g.VM.GetUuid(), g.Record.UUID)
-	last, ok := g.History.of(SignalFolders, uuid)
+	last, ok := g.History.symptomOf(SignalFolders, uuid)
 	if !ok {
-		last, _ = st.Desired.History[g.Want.Was].of(SignalFolders, uuid)
+		last, _ = st.Desired.History[g.Want.Was].symptomOf(SignalFolders, uuid)
 	}
 
 	folders := last.volumes()
-	lastBound, _ := g.History.of(SignalVolumes, uuid)
+	lastBound, _ := g.History.symptomOf(SignalVolumes, uuid)
 	if !g.Record.Joined {
 		folders = append(folders, lastBound.volumes()...)
 	}

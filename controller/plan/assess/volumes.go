@@ -52,7 +52,7 @@ func (st *State) localVolumes(g *Guest, node, uuid string) (volumes []cluster.Vo
 	if volumes, known := st.Cluster.LocalVolumes(node); known {
 		return volumes, true
 	}
-	last, known := g.History.of(SignalVolumes, uuid)
+	last, known := g.History.symptomOf(SignalVolumes, uuid)
 	return last.volumes(), known
 }
 
@@ -83,7 +83,7 @@ func (s Symptom) volumes() (all []cluster.Volume) {
 func volumesSymptom(st *State, g *Guest) (s Symptom, ok bool) {
 	volumes, known := st.Cluster.LocalVolumes(g.Want.NodeName())
 	if !known || !g.Want.IsK3sNode() {
-		return g.History.of(SignalVolumes, g.VM.GetUuid())
+		return g.History.symptomOf(SignalVolumes, g.VM.GetUuid())
 	}
 	return listSymptom(st, g, SignalVolumes, volumes), true
 }
@@ -94,7 +94,7 @@ func listSymptom(st *State, g *Guest, signal Signal, volumes []cluster.Volume) S
 		words = append(words, strings.TrimSuffix(v.Claim+":"+(&url.URL{Path: v.Path}).EscapedPath(), ":"))
 	}
 	s := Symptom{Signal: signal, Since: st.Now, Last: st.Now, UUID: g.VM.GetUuid(), Text: strings.Join(words, " "), Volumes: volumes}
-	if was, known := g.History.of(signal, s.UUID); known && was.Text == s.Text {
+	if was, known := g.History.symptomOf(signal, s.UUID); known && was.Text == s.Text {
 		s.Since = was.Since
 	}
 	return s

@@ -34,7 +34,7 @@ func (i *Intent) Reason() string {
 	return "the creation of the VM was interrupted"
 }
 
-func workOf(st *State) PendingWork {
+func pendingWorkOf(st *State) PendingWork {
 	w := PendingWork{Intents: map[string][]Intent{}, Transfers: map[string]bool{}, running: map[string]string{}, intentAt: map[int32]string{}}
 	for _, h := range st.Fleet.Order {
 		for _, s := range h.Obs.GetSteps() {

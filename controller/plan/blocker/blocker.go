@@ -28,15 +28,15 @@ type Reason struct {
 	// Cause is set only where a program must tell this reason from others.
 	Cause homelabv1.Cause
 
-	ways *[]remediation.Way // a pointer, so that reasons can be compared; the list never changes
+	fixes *[]remediation.Way // a pointer, so that reasons can be compared; the list never changes
 }
 
 // Ways returns the fixes that Text names.
 func (r Reason) Ways() []remediation.Way {
-	if r.ways == nil {
+	if r.fixes == nil {
 		return nil
 	}
-	return *r.ways
+	return *r.fixes
 }
 
 // Worded returns the text with its fixes.
@@ -54,7 +54,7 @@ func (r Reason) With(ways ...remediation.Way) Reason {
 		r.Text = r.Text + "\n" + w.String()
 		all = append(all, w)
 	}
-	r.ways = &all
+	r.fixes = &all
 	return r
 }
 
@@ -77,8 +77,8 @@ func (r Reason) obstacle() string {
 // And returns the reason with the text and the fixes of another reason below it.
 func (r Reason) And(more Reason) Reason {
 	r.Text += "\n" + more.Text
-	if more.ways != nil {
-		r.ways = new(slices.Concat(r.Ways(), more.Ways()))
+	if more.fixes != nil {
+		r.fixes = new(slices.Concat(r.Ways(), more.Ways()))
 	}
 	return r
 }
@@ -196,7 +196,7 @@ func (all *Reasons) Reason() Reason {
 			case joined.Blocks():
 				joined = joined.And(r)
 			default:
-				joined = Reason{Kind: kind, Text: r.Text, ways: r.ways}
+				joined = Reason{Kind: kind, Text: r.Text, fixes: r.fixes}
 			}
 		}
 		if joined.Blocks() {

@@ -28,16 +28,16 @@ type Memory struct {
 	Later bool
 }
 
-// reserve returns what a host keeps from a guest.
-func reserve(h *inventory.Host, m Memory) int64 {
+// hostReserve returns what a host keeps from a guest.
+func hostReserve(h *inventory.Host, m Memory) int64 {
 	if r := h.Want.Reserve; r.StatesMemory || r.Memory > 0 || m.Exists {
 		return r.Memory
 	}
 	return space.Reserve(h.Obs.GetMemoryBytes(), h.Obs.GetMemoryUse())
 }
 
-// idle returns the memory that other people's guests may have, but do not use. Just after a boot, they are still starting.
-func idle(h *inventory.Host, m Memory) int64 {
+// idleMemory returns the memory that other people's guests may have, but do not use. Just after a boot, they are still starting.
+func idleMemory(h *inventory.Host, m Memory) int64 {
 	if h.JustBooted() && !m.Exists && !m.Later {
 		return 0
 	}
@@ -46,10 +46,12 @@ func idle(h *inventory.Host, m Memory) int64 {
 
 // Uncommitted returns the memory that a host has left if every guest reaches its limit. It is negative on an overcommitted
 // host. Unlike Free, it does not change from one observation to the next, so it ranks hosts. It includes the default reserve.
-func (a *Account) Uncommitted(h *inventory.Host) int64 { return a.unpromised(h, Memory{Exists: true}) }
+func (a *Account) Uncommitted(h *inventory.Host) int64 {
+	return a.unpromisedMemory(h, Memory{Exists: true})
+}
 
-func (a *Account) unpromised(h *inventory.Host, m Memory) int64 {
-	return h.Obs.GetMemoryBytes() - reserve(h, m) - h.Obs.GetGuestsMemoryBytes() - a.memory[h.Name].bytes - a.expected(h, m) + m.Has
+func (a *Account) unpromisedMemory(h *inventory.Host, m Memory) int64 {
+	return h.Obs.GetMemoryBytes() - hostReserve(h, m) - h.Obs.GetGuestsMemoryBytes() - a.memory[h.Name].bytes - a.expectedMemory(h, m) + m.Has
 }
 
 // Expect keeps memory from new guests, for a VM that another plan will start.
@@ -59,7 +61,7 @@ func (a *Account) Expect(h *inventory.Host, bytes int64) {
 	a.memory[h.Name] = taken
 }
 
-func (a *Account) expected(h *inventory.Host, m Memory) int64 {
+func (a *Account) expectedMemory(h *inventory.Host, m Memory) int64 {
 	if m.Exists {
 		return 0
 	}
@@ -68,9 +70,9 @@ func (a *Account) expected(h *inventory.Host, m Memory) int64 {
 
 // Free returns the memory that a host can give a guest now, without ballooning.
 func (a *Account) Free(h *inventory.Host, m Memory) int64 {
-	free := a.unpromised(h, m) + idle(h, m)
+	free := a.unpromisedMemory(h, m) + idleMemory(h, m)
 	if available := h.Obs.GetMemoryUse().GetAvailableBytes(); available > 0 {
-		return min(free, available-a.memory[h.Name].bytes-a.expected(h, m)+m.Has)
+		return min(free, available-a.memory[h.Name].bytes-a.expectedMemory(h, m)+m.Has)
 	}
 	return free
 }
@@ -80,7 +82,7 @@ func (a *Account) Share(h *inventory.Host, m Memory, percent int) int64 {
 	of := func(bytes int64) int64 { return max(bytes, 0) * int64(percent) / 100 >> 20 << 20 }
 	m.Later = true
 	free := a.Free(h, m)
-	if share := of(min(a.unpromised(h, m), free)); share >= LeastShare {
+	if share := of(min(a.unpromisedMemory(h, m), free)); share >= LeastShare {
 		return share
 	}
 	return of(free)
@@ -90,7 +92,7 @@ func (a *Account) Share(h *inventory.Host, m Memory, percent int) int64 {
 func (a *Account) Holds(h *inventory.Host, m Memory) bool {
 	keepsItsSize := m.Needs <= m.Has && h.Obs.GetMemoryUse() != nil // an older agent would refuse
 	free := a.Free(h, m)
-	return keepsItsSize || m.Needs <= free || m.Needs <= min(free+a.ballooned(h, m), h.Obs.GetMemoryBytes()-reserve(h, m))
+	return keepsItsSize || m.Needs <= free || m.Needs <= min(free+a.reclaimableMemory(h, m), h.Obs.GetMemoryBytes()-hostReserve(h, m))
 }
 
 // HoldsLater reports whether a host that has just booted will hold a guest, if its other guests use no more than now.
@@ -99,8 +101,8 @@ func (a *Account) HoldsLater(h *inventory.Host, m Memory) bool {
 	return a.Holds(h, m)
 }
 
-// ballooned returns the memory that Proxmox can take back from the guest, the host's other VMs and the plan's guests.
-func (a *Account) ballooned(h *inventory.Host, m Memory) int64 {
+// reclaimableMemory returns the memory that Proxmox can take back from the guest, the host's other VMs and the plan's guests.
+func (a *Account) reclaimableMemory(h *inventory.Host, m Memory) int64 {
 	if !h.Obs.GetFollowsQmStart() {
 		return 0
 	}
@@ -118,12 +120,12 @@ func (a *Account) TakeMemory(h *inventory.Host, m Memory) {
 // MemoryText says where the memory goes that is not free for a guest: "of 16 GiB, 2 GiB for the host".
 func (a *Account) MemoryText(h *inventory.Host, m Memory) string {
 	others := "other VMs and containers"
-	if idle(h, m) < h.Obs.GetMemoryUse().GetIdleBytes() {
+	if idleMemory(h, m) < h.Obs.GetMemoryUse().GetIdleBytes() {
 		others += ", which are counted at full size for ten minutes after a boot"
 	}
-	return "of " + human.Size(h.Obs.GetMemoryBytes()) + UsedFor("the host", reserve(h, m)) +
-		UsedFor("other programs", a.unpromised(h, m)+idle(h, m)-a.Free(h, m)) +
-		UsedFor(others, h.Obs.GetGuestsMemoryBytes()-m.Has-idle(h, m)) + UsedFor("stopped guests of other Specs", a.expected(h, m)) +
+	return "of " + human.Size(h.Obs.GetMemoryBytes()) + UsedFor("the host", hostReserve(h, m)) +
+		UsedFor("other programs", a.unpromisedMemory(h, m)+idleMemory(h, m)-a.Free(h, m)) +
+		UsedFor(others, h.Obs.GetGuestsMemoryBytes()-m.Has-idleMemory(h, m)) + UsedFor("stopped guests of other Specs", a.expectedMemory(h, m)) +
 		UsedFor("guests of this plan", a.memory[h.Name].bytes)
 }
 
@@ -145,14 +147,14 @@ func (a *Account) OnlyDefaultReserveLacks(h *inventory.Host, m Memory) bool {
 func (a *Account) MemoryWarning(h *inventory.Host) string {
 	total := h.Obs.GetMemoryBytes()
 	old := Memory{Exists: true}
-	if total == 0 || a.unpromised(h, Memory{}) >= 0 {
+	if total == 0 || a.unpromisedMemory(h, Memory{}) >= 0 {
 		return ""
 	}
 
-	kept := reserve(h, Memory{})
+	kept := hostReserve(h, Memory{})
 	promised := h.Obs.GetGuestsMemoryBytes() + a.memory[h.Name].bytes
-	used := promised - idle(h, old) - a.ballooned(h, old)
-	switch isDefault := kept != reserve(h, old); {
+	used := promised - idleMemory(h, old) - a.reclaimableMemory(h, old)
+	switch isDefault := kept != hostReserve(h, old); {
 	case isDefault && used > total-kept:
 		return fmt.Sprintf("low memory: VMs and containers use %s of %s\nthe host itself needs about %s; reduce their memory, or set hosts.%s.reserve.memory",
 			human.Size(used), human.Size(total), human.Size(kept), h.Name)

@@ -81,8 +81,8 @@ func (vm *NewVM) SystemDisk(h *inventory.Host) int64 {
 	return space.SystemDisk(h.Storages[vm.Storage].GetProvisioning(), linked, vm.Size, vm.Image.VirtualBytes)
 }
 
-// eachFile calls do for the images and the template that neither the host nor the plan has yet.
-func (a *Account) eachFile(h *inventory.Host, vm *NewVM, do func(key fileKey, bytes int64)) {
+// forEachMissingFile calls do for the images and the template that neither the host nor the plan has yet.
+func (a *Account) forEachMissingFile(h *inventory.Host, vm *NewVM, do func(key fileKey, bytes int64)) {
 	file := func(storage, sha256 string, template bool, bytes int64) {
 		if bytes == 0 {
 			return
@@ -108,7 +108,7 @@ func (a *Account) AddNewVM(need StorageBytes, h *inventory.Host, vm *NewVM) {
 	if vm.Image.UnpackedBytes > 0 {
 		need[vm.Image.Storage] += vm.Image.UnpackedBytes
 	}
-	a.eachFile(h, vm, func(key fileKey, bytes int64) { need[key.name] += bytes })
+	a.forEachMissingFile(h, vm, func(key fileKey, bytes int64) { need[key.name] += bytes })
 }
 
 // TakeNewVM takes what AddNewVM adds. The next VM finds its files there.
@@ -116,5 +116,5 @@ func (a *Account) TakeNewVM(h *inventory.Host, vm *NewVM) {
 	need := StorageBytes{}
 	a.AddNewVM(need, h, vm)
 	a.Take(h, need)
-	a.eachFile(h, vm, func(key fileKey, _ int64) { a.files[key] = true })
+	a.forEachMissingFile(h, vm, func(key fileKey, _ int64) { a.files[key] = true })
 }

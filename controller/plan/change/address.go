@@ -39,7 +39,7 @@ func Unplugged(got map[string]string, nics int) map[string]string {
 			return false
 		}
 		nic, _ := strconv.Atoi(number) // AddressOf wrote it
-		return nic >= max(nics, 1) && !addressIn(text).changes()
+		return nic >= max(nics, 1) && !parseAddress(text).changes()
 	}
 
 	got = maps.Clone(got)
@@ -53,7 +53,7 @@ type address struct {
 	how       byte // sent, waiting or refused; 0 if no change is pending
 }
 
-func addressIn(text string) address {
+func parseAddress(text string) address {
 	if i := strings.IndexAny(text, string([]byte{sent, waiting, refused})); i >= 0 {
 		return address{text[:i], text[i+1:], text[i]}
 	}
@@ -66,7 +66,7 @@ func (a address) String() string { return a.has + string(a.how) + a.next }
 
 // Arrived returns the value to record once Proxmox has the new address or gateway.
 func Arrived(got string) string {
-	a := addressIn(got)
+	a := parseAddress(got)
 	if a.how != 0 {
 		a.how = waiting
 		return a.String()
@@ -77,7 +77,7 @@ func Arrived(got string) string {
 // Waits reports whether a recorded address or gateway takes effect at the guest's next start.
 func Waits(got map[string]string) bool {
 	for name, text := range got {
-		if setting.ParseName(name).IsAddress() && addressIn(text).how == waiting {
+		if setting.ParseName(name).IsAddress() && parseAddress(text).how == waiting {
 			return true
 		}
 	}
@@ -87,7 +87,7 @@ func Waits(got map[string]string) bool {
 // Waiting names the Spec's addresses and gateway that take effect at the guest's next start.
 func Waiting(want, got map[string]string) (names []string) {
 	for _, name := range slices.Sorted(maps.Keys(got)) {
-		if a := addressIn(got[name]); setting.ParseName(name).IsAddress() && a.how == waiting && a.next == want[name] {
+		if a := parseAddress(got[name]); setting.ParseName(name).IsAddress() && a.how == waiting && a.next == want[name] {
 			name := cmp.Or(setting.ParseName(name).Device, name)
 			if name != Gateway {
 				name = "the address of " + name
@@ -103,7 +103,7 @@ func Waiting(want, got map[string]string) (names []string) {
 // address of that subnet: then it returns that address.
 func AddressBefore(got map[string]string, seen []string, nic int, want netip.Prefix) netip.Prefix {
 	if text, known := got[AddressOf(nic)]; known {
-		had, _ := netip.ParsePrefix(addressIn(text).has) // fails for DHCP
+		had, _ := netip.ParsePrefix(parseAddress(text).has) // fails for DHCP
 		return had
 	}
 	if nic > 0 || !want.IsValid() || slices.Contains(seen, want.Addr().String()) {
@@ -121,7 +121,7 @@ func AddressBefore(got map[string]string, seen []string, nic int, want netip.Pre
 // the format of Nic. It returns "" if the address stays. want is the Spec's address.
 func NextAddress(got map[string]string, nic int, want netip.Prefix) string {
 	text, known := got[AddressOf(nic)]
-	a := addressIn(text)
+	a := parseAddress(text)
 	if !a.changes() {
 		a.next = dhcp
 		if want.IsValid() {
@@ -144,7 +144,7 @@ func NextAddress(got map[string]string, nic int, want netip.Prefix) string {
 func ResolveAddresses(got map[string]string, addresses []string, restarted bool) map[string]string {
 	var settled map[string]string
 	for name, text := range got {
-		a := addressIn(text)
+		a := parseAddress(text)
 		if !a.changes() || !setting.ParseName(name).IsAddress() || len(addresses) == 0 {
 			continue
 		}
@@ -159,7 +159,7 @@ func ResolveAddresses(got map[string]string, addresses []string, restarted bool)
 			leased := a.next == dhcp && !at(a.has)
 			taken = at(a.next) || leased
 			if a.has == "" && a.next == dhcp { // a new interface
-				taken = started && enoughAddresses(got, addresses)
+				taken = started && hasEnoughAddresses(got, addresses)
 			}
 		}
 		if !taken && !started {
@@ -193,7 +193,7 @@ func Configured(got, want map[string]string, nics []*homelabv1.Nic) map[string]s
 	got = maps.Clone(got)
 	for _, name := range append(slices.Collect(maps.Keys(have)), Gateway) {
 		switch {
-		case have[name] != want[name] || addressIn(got[name]).how != 0:
+		case have[name] != want[name] || parseAddress(got[name]).how != 0:
 		case have[name] == "":
 			delete(got, name)
 		default:
@@ -215,24 +215,26 @@ func AddressesOf(nics []*homelabv1.Nic) map[string]string {
 	return all
 }
 
-// enoughAddresses reports whether a guest has as many IPv4 addresses as interfaces.
-func enoughAddresses(got map[string]string, addresses []string) bool {
+// hasEnoughAddresses reports whether a guest has as many IPv4 addresses as interfaces.
+func hasEnoughAddresses(got map[string]string, addresses []string) bool {
 	ipv4 := slices.DeleteFunc(slices.Clone(addresses), func(a string) bool { return strings.Contains(a, ":") })
 	return got[AddressOf(len(ipv4))] == ""
 }
 
 // HasAddress reports whether the recorded settings (GuestSettings) show an address or DHCP on an interface.
-func HasAddress(got map[string]string, nic int) bool { return addressIn(got[AddressOf(nic)]).has != "" }
+func HasAddress(got map[string]string, nic int) bool {
+	return parseAddress(got[AddressOf(nic)]).has != ""
+}
 
-// address adds a difference of an address or the gateway.
-func (l *list) address(name, got, to string) {
-	switch a := addressIn(got); {
+// compareAddress adds a difference of an address or the gateway.
+func (l *list) compareAddress(name, got, to string) {
+	switch a := parseAddress(got); {
 	case a.how == refused && a.has == to, a.how == waiting && a.next == to:
 	case a.how == refused && a.next == to:
 		l.add(name, a.has, to, homelabv1.ChangeCost_CHANGE_COST_RECREATE)
 	case a.changes() && a.has == to: // the Spec wants the old one again
 		l.add(name, a.next, to, homelabv1.ChangeCost_CHANGE_COST_RESTART)
 	default:
-		l.differ(name, "networks[].ip", a.has, to)
+		l.addIfDifferent(name, "networks[].ip", a.has, to)
 	}
 }

@@ -13,9 +13,9 @@ import (
 func DiffSystemDisk(want *homelabv1.Hardware, have *homelabv1.Disk) []*homelabv1.Change {
 	var l list
 	d := want.GetSystemDisk()
-	l.disk("disk", &homelabv1.Disk{Slot: have.GetSlot(), SizeBytes: d.GetSizeBytes(), Options: merge(d.GetOptions(), have.GetOptions(), nil)}, have)
+	l.compareDisk("disk", &homelabv1.Disk{Slot: have.GetSlot(), SizeBytes: d.GetSizeBytes(), Options: mergeSettings(d.GetOptions(), have.GetOptions(), nil)}, have)
 	if hasBackup(have) {
-		l.differ(have.GetSlot()+".backup", "backup", backup(nil, have), backup(want, d))
+		l.addIfDifferent(have.GetSlot()+".backup", "backup", backupText(nil, have), backupText(want, d))
 	}
 	return l.changes
 }
@@ -41,7 +41,7 @@ func Digests(sp *spec.Spec, g *spec.Guest) map[string]string {
 	put("machine", g.Machine)
 	put("hookscript", g.HookScript)
 	put("startup", g.Startup.String())
-	put("tags", words(g.Tags))
+	put("tags", joinSortedWords(g.Tags))
 	put("options", fmt.Sprint(g.Options))
 	put("backup", g.Backup)
 	return all

@@ -11,8 +11,8 @@ import (
 // A guest's backup key is compared with its system disk only, so a data disk that somebody excluded from backups in Proxmox stays excluded.
 // Once one disk has a backup key of its own, all disks of the Spec are compared.
 
-// disks returns the system disk, if there is one, and the data disks.
-func disks(h *homelabv1.Hardware) []*homelabv1.Disk {
+// allDisks returns the system disk, if there is one, and the data disks.
+func allDisks(h *homelabv1.Hardware) []*homelabv1.Disk {
 	if h.GetSystemDisk() == nil {
 		return h.GetDataDisks()
 	}
@@ -28,7 +28,7 @@ func setBackups(h *homelabv1.Hardware, g *spec.Guest) {
 	if !slices.ContainsFunc(keys, func(key spec.Backup) bool { return key != "" }) {
 		return
 	}
-	for i, d := range disks(h) {
+	for i, d := range allDisks(h) {
 		followsGuest := keys[i] == ""
 		d.Backup = backupOf(keys[i] == spec.BackupExclude || (followsGuest && !g.Backup))
 	}
@@ -36,8 +36,8 @@ func setBackups(h *homelabv1.Hardware, g *spec.Guest) {
 
 // resetBackups gives the guest's value to the disks that had their own in applied.
 func resetBackups(t, applied *homelabv1.Hardware) {
-	for _, d := range disks(t) {
-		if !hasBackup(d) && hasBackup(find(disks(applied), d.GetSlot())) {
+	for _, d := range allDisks(t) {
+		if !hasBackup(d) && hasBackup(findDisk(allDisks(applied), d.GetSlot())) {
 			d.Backup = backupOf(t.GetExcludeFromBackup())
 		}
 	}
@@ -52,26 +52,26 @@ func backupOf(exclude bool) homelabv1.Backup {
 	return homelabv1.Backup_BACKUP_INCLUDE
 }
 
-// backups compares what backups include. An agent that reports no Backup of a disk cannot set it either.
-func (l *list) backups(target, have *homelabv1.Hardware) {
+// compareBackups compares what backups include. An agent that reports no Backup of a disk cannot set it either.
+func (l *list) compareBackups(target, have *homelabv1.Hardware) {
 	if !hasBackup(target.GetSystemDisk()) {
-		l.differ("backup", "backup", backup(have, nil), backup(target, nil))
+		l.addIfDifferent("backup", "backup", backupText(have, nil), backupText(target, nil))
 	}
-	for _, d := range disks(target) {
-		h := find(disks(have), d.GetSlot())
-		from := backup(have, h)
-		to := backup(target, d)
+	for _, d := range allDisks(target) {
+		h := findDisk(allDisks(have), d.GetSlot())
+		from := backupText(have, h)
+		to := backupText(target, d)
 		switch {
 		case h == nil || !hasBackup(d) || from == to:
 		case hasBackup(h):
-			l.differ(d.GetSlot()+".backup", "backup", from, to)
+			l.addIfDifferent(d.GetSlot()+".backup", "backup", from, to)
 		default:
 			l.add(d.GetSlot()+".backup", from, to, homelabv1.ChangeCost_CHANGE_COST_REFUSED)
 		}
 	}
 }
 
-func backup(h *homelabv1.Hardware, d *homelabv1.Disk) string {
+func backupText(h *homelabv1.Hardware, d *homelabv1.Disk) string {
 	if inherited := !hasBackup(d) && h.GetExcludeFromBackup(); inherited || d.GetBackup() == homelabv1.Backup_BACKUP_EXCLUDE {
 		return string(spec.BackupExclude)
 	}

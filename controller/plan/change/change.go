@@ -26,24 +26,24 @@ func Diff(target, have *homelabv1.Hardware) []*homelabv1.Change {
 	}
 
 	l := list{vm: plugs{have, target}}
-	l.differ("cpus", "cpus", strconv.Itoa(int(have.GetCpus())), strconv.Itoa(int(target.GetCpus())))
+	l.addIfDifferent("cpus", "cpus", strconv.Itoa(int(have.GetCpus())), strconv.Itoa(int(target.GetCpus())))
 	if want := target.GetMemoryBytes(); want != 0 && want != have.GetMemoryBytes() { // 0 is an unresolved percentage
-		l.differ("memory", "memory", human.Size(have.GetMemoryBytes()), human.Size(want))
+		l.addIfDifferent("memory", "memory", human.Size(have.GetMemoryBytes()), human.Size(want))
 	}
-	l.nics(target.GetNics(), have.GetNics())
-	l.disk("disk", target.GetSystemDisk(), have.GetSystemDisk())
-	l.dataDisks(target.GetDataDisks(), have.GetDataDisks())
+	l.compareNICs(target.GetNics(), have.GetNics())
+	l.compareDisk("disk", target.GetSystemDisk(), have.GetSystemDisk())
+	l.compareDataDisks(target.GetDataDisks(), have.GetDataDisks())
 
-	l.differ("firmware", "firmware", firmware(have), firmware(target))
-	l.differ("machine", "machine", have.GetMachine(), target.GetMachine())
-	l.differ("pci", "pci", devices(have.GetPci()), devices(target.GetPci()))
-	l.differ("usb", "usb", devices(have.GetUsb()), devices(target.GetUsb()))
-	l.differ("hookscript", "hookscript", have.GetHookscript(), target.GetHookscript())
-	l.differ("startup", "startup", startup(have.GetStartup()), startup(target.GetStartup()))
-	l.differ("tags", "tags", words(have.GetTags()), words(target.GetTags()))
-	l.options("options", "options.", target.GetOptions(), have.GetOptions())
-	l.differ("onboot", "onboot", strconv.FormatBool(have.GetOnboot()), strconv.FormatBool(target.GetOnboot()))
-	l.backups(target, have)
+	l.addIfDifferent("firmware", "firmware", firmwareText(have), firmwareText(target))
+	l.addIfDifferent("machine", "machine", have.GetMachine(), target.GetMachine())
+	l.addIfDifferent("pci", "pci", normalizeDevices(have.GetPci()), normalizeDevices(target.GetPci()))
+	l.addIfDifferent("usb", "usb", normalizeDevices(have.GetUsb()), normalizeDevices(target.GetUsb()))
+	l.addIfDifferent("hookscript", "hookscript", have.GetHookscript(), target.GetHookscript())
+	l.addIfDifferent("startup", "startup", startupText(have.GetStartup()), startupText(target.GetStartup()))
+	l.addIfDifferent("tags", "tags", joinSortedWords(have.GetTags()), joinSortedWords(target.GetTags()))
+	l.compareOptions("options", "options.", target.GetOptions(), have.GetOptions())
+	l.addIfDifferent("onboot", "onboot", strconv.FormatBool(have.GetOnboot()), strconv.FormatBool(target.GetOnboot()))
+	l.compareBackups(target, have)
 	return l.changes
 }
 
@@ -59,8 +59,8 @@ var costs = map[spec.Class]homelabv1.ChangeCost{
 	spec.Recreate: homelabv1.ChangeCost_CHANGE_COST_RECREATE, spec.Fixed: homelabv1.ChangeCost_CHANGE_COST_REFUSED,
 }
 
-// differ adds a change if the values differ. hotplugRules or the class of the Spec key determine the cost.
-func (l *list) differ(setting, key, from, to string) {
+// addIfDifferent adds a change if the values differ. hotplugRules or the class of the Spec key determine the cost.
+func (l *list) addIfDifferent(setting, key, from, to string) {
 	if from != to {
 		l.add(setting, from, to, l.vm.cost(&homelabv1.Change{Setting: setting, From: from, To: to}, costs[spec.GuestKey(key).Change]))
 	}
@@ -70,27 +70,27 @@ func (l *list) add(setting, from, to string, cost homelabv1.ChangeCost) {
 	l.changes = append(l.changes, &homelabv1.Change{Setting: setting, From: from, To: to, Cost: cost})
 }
 
-// nics compares interfaces by position. It ignores addresses, which cloud-init sets.
-func (l *list) nics(target, have []*homelabv1.Nic) {
+// compareNICs compares interfaces by position. It ignores addresses, which cloud-init sets.
+func (l *list) compareNICs(target, have []*homelabv1.Nic) {
 	for i := range max(len(target), len(have)) {
 		setting := "net" + strconv.Itoa(i)
 		switch {
 		case i >= len(have):
-			l.differ(setting, "networks", "", nic(target[i]))
+			l.addIfDifferent(setting, "networks", "", nicText(target[i]))
 		case i >= len(target):
-			l.differ(setting, "networks", nic(have[i]), "")
+			l.addIfDifferent(setting, "networks", nicText(have[i]), "")
 		default:
 			if target[i].GetMtu() != have[i].GetMtu() {
-				l.add(setting, nic(have[i]), nic(target[i]), homelabv1.ChangeCost_CHANGE_COST_RESTART)
+				l.add(setting, nicText(have[i]), nicText(target[i]), homelabv1.ChangeCost_CHANGE_COST_RESTART)
 			} else {
-				l.differ(setting, "networks", nic(have[i]), nic(target[i]))
+				l.addIfDifferent(setting, "networks", nicText(have[i]), nicText(target[i]))
 			}
-			l.options("networks[].options", setting+".", target[i].GetOptions(), have[i].GetOptions())
+			l.compareOptions("networks[].options", setting+".", target[i].GetOptions(), have[i].GetOptions())
 		}
 	}
 }
 
-func nic(n *homelabv1.Nic) string {
+func nicText(n *homelabv1.Nic) string {
 	text := n.GetBridge()
 	if n.GetVlan() != 0 {
 		text += fmt.Sprintf(", VLAN %d", n.GetVlan())
@@ -101,21 +101,21 @@ func nic(n *homelabv1.Nic) string {
 	return text
 }
 
-func (l *list) dataDisks(target, have []*homelabv1.Disk) {
+func (l *list) compareDataDisks(target, have []*homelabv1.Disk) {
 	for _, d := range target {
-		switch h := find(have, d.GetSlot()); {
+		switch h := findDisk(have, d.GetSlot()); {
 		case h == nil:
-			l.differ(d.GetSlot(), "dataDisks", "", disk(d))
+			l.addIfDifferent(d.GetSlot(), "dataDisks", "", diskText(d))
 		case h.GetStorage() != d.GetStorage():
-			l.differ(d.GetSlot()+".storage", "dataDisks[].storage", h.GetStorage(), d.GetStorage())
+			l.addIfDifferent(d.GetSlot()+".storage", "dataDisks[].storage", h.GetStorage(), d.GetStorage())
 		default:
-			l.disk("dataDisks[]", d, h)
+			l.compareDisk("dataDisks[]", d, h)
 		}
 	}
 
 	for _, d := range have {
-		if find(target, d.GetSlot()) == nil {
-			l.add(d.GetSlot(), disk(d), "", homelabv1.ChangeCost_CHANGE_COST_RESTART)
+		if findDisk(target, d.GetSlot()) == nil {
+			l.add(d.GetSlot(), diskText(d), "", homelabv1.ChangeCost_CHANGE_COST_RESTART)
 		}
 	}
 }
@@ -124,11 +124,11 @@ func (l *list) dataDisks(target, have []*homelabv1.Disk) {
 // data disks in that unit. A Spec cannot state a part of a MiB, so hlctl import rounds such a size up to that GiB.
 func HasSize(has, wanted int64) bool {
 	canBeStated := has%(1<<20) == 0
-	return gib(has) == gib(wanted) && (wanted <= has || !canBeStated)
+	return ceilGiB(has) == ceilGiB(wanted) && (wanted <= has || !canBeStated)
 }
 
-// disk compares size and options.
-func (l *list) disk(key string, want, have *homelabv1.Disk) {
+// compareDisk compares size and options.
+func (l *list) compareDisk(key string, want, have *homelabv1.Disk) {
 	if have.GetSizeBytes() != 0 && have.GetSizeBytes() != want.GetSizeBytes() {
 		from, to := DiskSizes(have.GetSizeBytes(), want.GetSizeBytes())
 		w := want.GetSizeBytes()
@@ -136,12 +136,12 @@ func (l *list) disk(key string, want, have *homelabv1.Disk) {
 		switch {
 		case HasSize(h, w):
 		case w > h:
-			l.differ(want.GetSlot(), key+".size", from, to)
+			l.addIfDifferent(want.GetSlot(), key+".size", from, to)
 		default:
 			l.add(want.GetSlot(), from, to, homelabv1.ChangeCost_CHANGE_COST_REFUSED)
 		}
 	}
-	l.options(key+".options", want.GetSlot()+".", want.GetOptions(), have.GetOptions())
+	l.compareOptions(key+".options", want.GetSlot()+".", want.GetOptions(), have.GetOptions())
 }
 
 // DiskSizes formats the sizes of a disk before and after a change. It uses a smaller unit if rounding would hide the difference.
@@ -152,16 +152,18 @@ func DiskSizes(before, after int64) (from, to string) {
 		return from, to
 	}
 	if (before|after)%(1<<30) == 0 {
-		return fmt.Sprintf("%d GiB", gib(before)), fmt.Sprintf("%d GiB", gib(after))
+		return fmt.Sprintf("%d GiB", ceilGiB(before)), fmt.Sprintf("%d GiB", ceilGiB(after))
 	}
 	return fmt.Sprintf("%d MiB", before>>20), fmt.Sprintf("%d MiB", after>>20)
 }
 
-func disk(d *homelabv1.Disk) string { return human.Size(d.GetSizeBytes()) + " on " + d.GetStorage() }
+func diskText(d *homelabv1.Disk) string {
+	return human.Size(d.GetSizeBytes()) + " on " + d.GetStorage()
+}
 
-func gib(bytes int64) int64 { return (bytes + 1<<30 - 1) >> 30 }
+func ceilGiB(bytes int64) int64 { return (bytes + 1<<30 - 1) >> 30 }
 
-func (l *list) options(key, prefix string, target, have map[string]string) {
+func (l *list) compareOptions(key, prefix string, target, have map[string]string) {
 	if maps.Equal(target, have) {
 		return
 	}
@@ -172,19 +174,19 @@ func (l *list) options(key, prefix string, target, have map[string]string) {
 	maps.Copy(all, target)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if !parse.Same(name, have[name], target[name]) {
-			l.differ(prefix+name, key, have[name], target[name])
+			l.addIfDifferent(prefix+name, key, have[name], target[name])
 		}
 	}
 }
 
-func firmware(h *homelabv1.Hardware) string {
+func firmwareText(h *homelabv1.Hardware) string {
 	if h.GetFirmware() == homelabv1.Firmware_FIRMWARE_OVMF {
 		return string(spec.FirmwareOVMF)
 	}
 	return string(spec.FirmwareSeaBIOS)
 }
 
-func startup(s *homelabv1.Startup) string {
+func startupText(s *homelabv1.Startup) string {
 	var all []string
 	if s.GetOrdered() || s.GetOrder() != 0 {
 		all = append(all, fmt.Sprintf("order %d", s.GetOrder()))
@@ -198,8 +200,8 @@ func startup(s *homelabv1.Startup) string {
 	return strings.Join(all, ", ")
 }
 
-// devices normalizes a device list for comparison: it sorts each device's settings and adds the PCI domain.
-func devices(list []string) string {
+// normalizeDevices normalizes a device list for comparison: it sorts each device's settings and adds the PCI domain.
+func normalizeDevices(list []string) string {
 	var all []string
 	for _, d := range list {
 		address, rest, _ := strings.Cut(strings.TrimPrefix(d, "host="), ",")
@@ -213,7 +215,7 @@ func devices(list []string) string {
 	return strings.Join(all, " ")
 }
 
-func words(list []string) string {
+func joinSortedWords(list []string) string {
 	list = slices.Clone(list)
 	slices.Sort(list)
 	return strings.Join(slices.Compact(list), " ")

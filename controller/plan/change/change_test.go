@@ -13,13 +13,13 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-const gib = 1 << 30
+const ceilGiB = 1 << 30
 
 func hardware() *homelabv1.Hardware {
 	return &homelabv1.Hardware{
-		Cpus: 2, MemoryBytes: 4 * gib, Firmware: homelabv1.Firmware_FIRMWARE_SEABIOS, Machine: "q35",
-		SystemDisk: &homelabv1.Disk{Slot: "scsi0", Storage: "local", SizeBytes: 8 * gib},
-		DataDisks:  []*homelabv1.Disk{{Slot: "scsi1", Storage: "bulk", SizeBytes: 20 * gib}},
+		Cpus: 2, MemoryBytes: 4 * ceilGiB, Firmware: homelabv1.Firmware_FIRMWARE_SEABIOS, Machine: "q35",
+		SystemDisk: &homelabv1.Disk{Slot: "scsi0", Storage: "local", SizeBytes: 8 * ceilGiB},
+		DataDisks:  []*homelabv1.Disk{{Slot: "scsi1", Storage: "bulk", SizeBytes: 20 * ceilGiB}},
 		Nics:       []*homelabv1.Nic{{Bridge: "vmbr0", Mac: "BC:24:11:00:00:01"}},
 		Pci:        []string{"0000:b3:00.0,pcie=1,x-vga=1"}, Tags: []string{"a", "b"}, Onboot: true,
 		Options: map[string]string{"cpu": "host"},
@@ -45,36 +45,36 @@ func TestDiff(t *testing.T) {
 			name: "size",
 			want: func(h *homelabv1.Hardware) {
 				h.Cpus = 4
-				h.MemoryBytes = 8 * gib
+				h.MemoryBytes = 8 * ceilGiB
 			},
 			have: nil, changes: []string{"cpus 2 -> 4 RESTART", "memory 4 GiB -> 8 GiB RESTART"},
 		},
 		{
 			name: "disks",
 			want: func(h *homelabv1.Hardware) {
-				h.SystemDisk.SizeBytes = 9 * gib
-				h.DataDisks[0].SizeBytes = 10 * gib
+				h.SystemDisk.SizeBytes = 9 * ceilGiB
+				h.DataDisks[0].SizeBytes = 10 * ceilGiB
 			},
 			have: nil, changes: []string{"scsi0 8 GiB -> 9 GiB LIVE", "scsi1 20 GiB -> 10 GiB REFUSED"},
 		},
 		{
 			name: "a disk that Proxmox rounded up",
-			want: func(h *homelabv1.Hardware) { h.SystemDisk.SizeBytes = 8*gib - 5<<20 }, have: nil,
+			want: func(h *homelabv1.Hardware) { h.SystemDisk.SizeBytes = 8*ceilGiB - 5<<20 }, have: nil,
 			changes: nil,
 		},
 		{
 			name: "a disk that is a little too small", want: nil,
-			have:    func(h *homelabv1.Hardware) { h.SystemDisk.SizeBytes = 8*gib - 1<<20 },
+			have:    func(h *homelabv1.Hardware) { h.SystemDisk.SizeBytes = 8*ceilGiB - 1<<20 },
 			changes: []string{"scsi0 8191 MiB -> 8192 MiB LIVE"},
 		},
 		{
 			name: "a size that import rounded up", want: nil,
-			have: func(h *homelabv1.Hardware) { h.SystemDisk.SizeBytes = 8*gib - 5 }, changes: nil,
+			have: func(h *homelabv1.Hardware) { h.SystemDisk.SizeBytes = 8*ceilGiB - 5 }, changes: nil,
 		},
 		{
 			name: "a disk more",
 			want: func(h *homelabv1.Hardware) {
-				h.DataDisks = append(h.DataDisks, &homelabv1.Disk{Slot: "scsi2", Storage: "bulk", SizeBytes: gib})
+				h.DataDisks = append(h.DataDisks, &homelabv1.Disk{Slot: "scsi2", Storage: "bulk", SizeBytes: ceilGiB})
 			},
 			have: nil, changes: []string{"scsi2  -> 1 GiB on bulk LIVE"},
 		},
@@ -122,7 +122,7 @@ func TestDiff(t *testing.T) {
 			have: func(h *homelabv1.Hardware) {
 				h.Nics = append(h.Nics, &homelabv1.Nic{Bridge: "vmbr9"})
 				h.Nics[0].Options = map[string]string{"firewall": "1"}
-				h.DataDisks = append(h.DataDisks, &homelabv1.Disk{Slot: "scsi5", Storage: "usb", SizeBytes: gib})
+				h.DataDisks = append(h.DataDisks, &homelabv1.Disk{Slot: "scsi5", Storage: "usb", SizeBytes: ceilGiB})
 				h.Tags = append(h.Tags, "mine")
 				h.Usb = []string{"1d6b:0002"}
 				h.Options["numa"] = "1"
@@ -186,8 +186,8 @@ func TestUnconfirmedGuestSettingsAreAppliedAgain(t *testing.T) {
 	}
 }
 
-// TestAnOptionThatLeavesTheSpecFallsBack to what every VM of ours has.
-func TestAnOptionThatLeavesTheSpecFallsBack(t *testing.T) {
+// TestOptionRemovedFromSpecFallsBack to what every VM of ours has.
+func TestOptionRemovedFromSpecFallsBack(t *testing.T) {
 	want := hardware()
 	have := hardware()
 	applied := hardware()
@@ -268,15 +268,15 @@ func TestNewDevicesFollowTheSettingHotplug(t *testing.T) {
 		target := proto.CloneOf(have)
 		target.Nics = append(target.Nics, &homelabv1.Nic{Bridge: "vmbr1"})
 		target.Usb = []string{"18d1:9302"}
-		target.DataDisks = append(target.DataDisks, &homelabv1.Disk{Slot: "scsi2", Storage: "bulk", SizeBytes: gib})
-		target.SystemDisk.SizeBytes += gib
+		target.DataDisks = append(target.DataDisks, &homelabv1.Disk{Slot: "scsi2", Storage: "bulk", SizeBytes: ceilGiB})
+		target.SystemDisk.SizeBytes += ceilGiB
 		if got := changeTexts(change.Diff(target, have)); got != want {
 			t.Errorf("hotplug %s: %s", hotplug, got)
 		}
 	}
 }
 
-func TestOneDiskIsLeftOutOfBackups(t *testing.T) {
+func TestSingleDiskIsExcludedFromBackups(t *testing.T) {
 	const none, in, out = homelabv1.Backup_BACKUP_UNSPECIFIED, homelabv1.Backup_BACKUP_INCLUDE, homelabv1.Backup_BACKUP_EXCLUDE
 	with := func(data homelabv1.Backup) *homelabv1.Hardware {
 		h := hardware()
@@ -305,7 +305,7 @@ func TestOneDiskIsLeftOutOfBackups(t *testing.T) {
 	}
 }
 
-func TestANewInterfaceComesUpAtTheNextStart(t *testing.T) {
+func TestNewInterfaceComesUpAtNextStart(t *testing.T) {
 	for _, address := range []string{"198.51.100.5/24", "DHCP"} {
 		want := map[string]string{"net0.ip": "DHCP", "net1.ip": address}
 		got := change.Unplugged(want, 1) // an earlier net1 was removed

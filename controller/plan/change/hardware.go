@@ -27,7 +27,7 @@ func Hardware(sp *spec.Spec, host *spec.Host, g *spec.Guest, macs []string, memo
 		h.Firmware = homelabv1.Firmware_FIRMWARE_OVMF
 	}
 	if s := g.Startup; s.Order != nil || s.Up != nil || s.Down != nil {
-		h.Startup = &homelabv1.Startup{Order: number(s.Order), Ordered: s.Order != nil, UpSeconds: number(s.Up), DownSeconds: number(s.Down)}
+		h.Startup = &homelabv1.Startup{Order: valueOrZero(s.Order), Ordered: s.Order != nil, UpSeconds: valueOrZero(s.Up), DownSeconds: valueOrZero(s.Down)}
 	}
 
 	for _, d := range g.DataDisks {
@@ -72,7 +72,7 @@ func Hardware(sp *spec.Spec, host *spec.Host, g *spec.Guest, macs []string, memo
 	return h, nil
 }
 
-func number(n *int) int32 {
+func valueOrZero(n *int) int32 {
 	if n == nil {
 		return 0
 	}

@@ -17,32 +17,32 @@ type hotplugRule struct {
 	live    func(vm plugs, c *homelabv1.Change) bool
 }
 
-func rule(options string, live func(plugs, *homelabv1.Change) bool, keys ...setting.Key) hotplugRule {
+func newHotplugRule(options string, live func(plugs, *homelabv1.Change) bool, keys ...setting.Key) hotplugRule {
 	return hotplugRule{keys, regexp.MustCompile("^(" + options + ")$"), live}
 }
 
 // hotplugRules follow vmconfig_hotplug_pending, vmconfig_update_net and vmconfig_update_disk in PVE::QemuServer. A
 // setting without a rule costs what the Spec's reference says.
 var hotplugRules = []hotplugRule{
-	rule(`cpulimit|cpuunits|migrate_downtime|migrate_speed|pool|protection|shares|vmstatestorage`, always, setting.Options, setting.Pool),
-	rule(`firewall|link_down|rate|trunks`, always, setting.NIC),
-	rule(`(iops|m?bps)(_\w+)?|backup|replicate|shared`, always, setting.SystemDisk, setting.DataDisk),
+	newHotplugRule(`cpulimit|cpuunits|migrate_downtime|migrate_speed|pool|protection|shares|vmstatestorage`, always, setting.Options, setting.Pool),
+	newHotplugRule(`firewall|link_down|rate|trunks`, always, setting.NIC),
+	newHotplugRule(`(iops|m?bps)(_\w+)?|backup|replicate|shared`, always, setting.SystemDisk, setting.DataDisk),
 	// With 0, the VM has no balloon device.
-	rule(`balloon`, func(_ plugs, c *homelabv1.Change) bool { return c.GetFrom() != "0" && c.GetTo() != "0" }, setting.Options),
-	rule(`hotplug`, func(_ plugs, c *homelabv1.Change) bool {
+	newHotplugRule(`balloon`, func(_ plugs, c *homelabv1.Change) bool { return c.GetFrom() != "0" && c.GetTo() != "0" }, setting.Options),
+	newHotplugRule(`hotplug`, func(_ plugs, c *homelabv1.Change) bool {
 		both := c.GetFrom() + c.GetTo()
 		return !strings.Contains(both, "cpu") && !strings.Contains(both, "memory")
 	}, setting.Options),
-	rule(`tablet`, func(vm plugs, _ *homelabv1.Change) bool { return vm.takes("usb") }, setting.Options),
-	rule(``, func(vm plugs, _ *homelabv1.Change) bool {
-		return vm.takes("usb") && usbSystems.MatchString(vm.have.GetOptions()["ostype"]) && !withoutXHCI.MatchString(vm.have.GetMachine())
+	newHotplugRule(`tablet`, func(vm plugs, _ *homelabv1.Change) bool { return vm.canHotPlug("usb") }, setting.Options),
+	newHotplugRule(``, func(vm plugs, _ *homelabv1.Change) bool {
+		return vm.canHotPlug("usb") && usbSystems.MatchString(vm.have.GetOptions()["ostype"]) && !withoutXHCI.MatchString(vm.have.GetMachine())
 	}, setting.USB),
 	// Another bridge or VLAN, and a larger disk, need no new device.
-	rule(``, func(vm plugs, c *homelabv1.Change) bool {
-		return setting.Parse(c).Op == setting.Modify || vm.takes("network")
+	newHotplugRule(``, func(vm plugs, c *homelabv1.Change) bool {
+		return setting.Parse(c).Op == setting.Modify || vm.canHotPlug("network")
 	}, setting.NIC),
-	rule(``, func(vm plugs, c *homelabv1.Change) bool {
-		return setting.Parse(c).Op != setting.Add || vm.takes("disk")
+	newHotplugRule(``, func(vm plugs, c *homelabv1.Change) bool {
+		return setting.Parse(c).Op != setting.Add || vm.canHotPlug("disk")
 	}, setting.SystemDisk, setting.DataDisk),
 }
 
@@ -56,8 +56,10 @@ func always(plugs, *homelabv1.Change) bool { return true }
 // plugs is a VM before and after a change.
 type plugs struct{ have, target *homelabv1.Hardware }
 
-// takes reports whether the VM's setting hotplug has a kind of device, whenever that setting itself changes.
-func (vm plugs) takes(kind string) bool { return hotPlugs(vm.have, kind) && hotPlugs(vm.target, kind) }
+// canHotPlug reports whether the VM's setting hotplug has a kind of device, whenever that setting itself changes.
+func (vm plugs) canHotPlug(kind string) bool {
+	return hotPlugs(vm.have, kind) && hotPlugs(vm.target, kind)
+}
 
 func hotPlugs(hw *homelabv1.Hardware, kind string) bool {
 	return slices.Contains(parse.HotPlugged(hw.GetOptions()["hotplug"]), kind)

@@ -92,9 +92,9 @@ func DiffGuestSettings(want, got map[string]string) []*homelabv1.Change {
 		case setting.ParseName(name).IsIP() && to == "": // its interface was removed
 		case setting.ParseName(name).Is(setting.K3sLabels): // compared with the Node instead
 		case name == SSHKeys:
-			l.keys(lines(from), lines(to))
+			l.compareSSHKeys(splitLines(from), splitLines(to))
 		case name == Gateway, setting.ParseName(name).IsAddress() && got[AddressOf(0)] != "": // from is empty for a new interface
-			l.address(name, from, to)
+			l.compareAddress(name, from, to)
 		case name == DNS && to != "", name == Search:
 			l.add(name, strings.TrimPrefix(from, "?"), to, homelabv1.ChangeCost_CHANGE_COST_LIVE)
 		default:
@@ -126,13 +126,13 @@ func differingKeys(a, b map[string]string) []string {
 // wants by then.
 func Sent(name, from, to string) string {
 	if setting.ParseName(name).IsAddress() {
-		return address{addressIn(from).has, to, sent}.String()
+		return address{parseAddress(from).has, to, sent}.String()
 	}
 	if name != SSHKeys {
 		return "?" + to
 	}
-	all := lines(from)
-	for _, key := range lines(to) {
+	all := splitLines(from)
+	for _, key := range splitLines(to) {
 		if !slices.Contains(all, key) && !slices.Contains(all, "?"+key) {
 			all = append(all, "?"+key)
 		}
@@ -140,8 +140,8 @@ func Sent(name, from, to string) string {
 	return strings.Join(all, "\n")
 }
 
-// keys adds a difference for each key, as the whole line of authorized_keys.
-func (l *list) keys(from, to []string) {
+// compareSSHKeys adds a difference for each key, as the whole line of authorized_keys.
+func (l *list) compareSSHKeys(from, to []string) {
 	for _, key := range to {
 		if !slices.Contains(from, key) {
 			l.add(SSHKeys, "", key, homelabv1.ChangeCost_CHANGE_COST_LIVE)
@@ -155,6 +155,6 @@ func (l *list) keys(from, to []string) {
 	}
 }
 
-func lines(text string) []string {
+func splitLines(text string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == '\n' })
 }

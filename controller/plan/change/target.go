@@ -35,7 +35,7 @@ func KeepManual(t, have, applied *homelabv1.Hardware) *homelabv1.Hardware {
 	for i, n := range have.GetNics() {
 		switch {
 		case i < wanted:
-			t.Nics[i].Options = merge(t.GetNics()[i].GetOptions(), n.GetOptions(), appliedNIC(applied, i).GetOptions())
+			t.Nics[i].Options = mergeSettings(t.GetNics()[i].GetOptions(), n.GetOptions(), appliedNIC(applied, i).GetOptions())
 			if t.Nics[i].GetMtu() == 0 && appliedNIC(applied, i).GetMtu() == 0 {
 				t.Nics[i].Mtu = n.GetMtu()
 			}
@@ -48,20 +48,20 @@ func KeepManual(t, have, applied *homelabv1.Hardware) *homelabv1.Hardware {
 	}
 
 	if t.GetSystemDisk() != nil {
-		t.SystemDisk.Options = merge(t.GetSystemDisk().GetOptions(), have.GetSystemDisk().GetOptions(), applied.GetSystemDisk().GetOptions())
+		t.SystemDisk.Options = mergeSettings(t.GetSystemDisk().GetOptions(), have.GetSystemDisk().GetOptions(), applied.GetSystemDisk().GetOptions())
 	}
 	for _, d := range have.GetDataDisks() {
-		had := find(applied.GetDataDisks(), d.GetSlot())
-		if w := find(t.GetDataDisks(), d.GetSlot()); w != nil {
-			w.Options = merge(w.GetOptions(), d.GetOptions(), had.GetOptions())
+		had := findDisk(applied.GetDataDisks(), d.GetSlot())
+		if w := findDisk(t.GetDataDisks(), d.GetSlot()); w != nil {
+			w.Options = mergeSettings(w.GetOptions(), d.GetOptions(), had.GetOptions())
 		} else if had == nil {
 			t.DataDisks = append(t.DataDisks, proto.Clone(d).(*homelabv1.Disk))
 		}
 	}
 
-	t.Pci = keep(t.GetPci(), have.GetPci(), applied.GetPci())
-	t.Usb = keep(t.GetUsb(), have.GetUsb(), applied.GetUsb())
-	t.Tags = keep(t.GetTags(), have.GetTags(), applied.GetTags())
+	t.Pci = mergeLists(t.GetPci(), have.GetPci(), applied.GetPci())
+	t.Usb = mergeLists(t.GetUsb(), have.GetUsb(), applied.GetUsb())
+	t.Tags = mergeLists(t.GetTags(), have.GetTags(), applied.GetTags())
 	slices.Sort(t.Tags)
 
 	if t.GetMachine() == "" && have.GetMachine() != applied.GetMachine() {
@@ -76,7 +76,7 @@ func KeepManual(t, have, applied *homelabv1.Hardware) *homelabv1.Hardware {
 	t.AgentOptions = have.GetAgentOptions()
 	resetBackups(t, applied)
 
-	t.Options = merge(t.GetOptions(), have.GetOptions(), applied.GetOptions())
+	t.Options = mergeSettings(t.GetOptions(), have.GetOptions(), applied.GetOptions())
 	for name, value := range productOptions {
 		if _, ok := t.Options[name]; !ok && have.GetOptions()[name] != "" {
 			t.Options[name] = value
@@ -95,9 +95,9 @@ func Union(want, applied *homelabv1.Hardware) *homelabv1.Hardware {
 // allocates matches a value that makes Proxmox create a volume, such as local-lvm:1,version=v2.0.
 var allocates = regexp.MustCompile(`^(file=)?[^:,=]+:\d+(,|$)`)
 
-// merge returns want, plus the entries of have whose keys are not in applied. A value of have stays if it only
+// mergeSettings returns want, plus the entries of have whose keys are not in applied. A value of have stays if it only
 // adds properties to the wanted one, unless the Spec has changed that value. So does a volume that exists.
-func merge(want, have, applied map[string]string) map[string]string {
+func mergeSettings(want, have, applied map[string]string) map[string]string {
 	all := map[string]string{}
 	maps.Copy(all, want)
 	for name, value := range have {
@@ -112,10 +112,10 @@ func merge(want, have, applied map[string]string) map[string]string {
 	return all
 }
 
-// keep is merge for lists of devices and words.
-func keep(want, have, applied []string) []string {
+// mergeLists is merge for lists of devices and words.
+func mergeLists(want, have, applied []string) []string {
 	is := func(list []string, one string) bool {
-		return slices.ContainsFunc(list, func(other string) bool { return devices([]string{other}) == devices([]string{one}) })
+		return slices.ContainsFunc(list, func(other string) bool { return normalizeDevices([]string{other}) == normalizeDevices([]string{one}) })
 	}
 	all := slices.Clone(want)
 	for _, one := range have {
@@ -133,7 +133,7 @@ func appliedNIC(h *homelabv1.Hardware, i int) *homelabv1.Nic {
 	return nil
 }
 
-func find(disks []*homelabv1.Disk, slot string) *homelabv1.Disk {
+func findDisk(disks []*homelabv1.Disk, slot string) *homelabv1.Disk {
 	for _, d := range disks {
 		if d.GetSlot() == slot {
 			return d

@@ -14,10 +14,10 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// addressTaken returns why a guest cannot get an address yet: another running guest or a stranger has it.
-func addressTaken(p *planner, g *assess.Guest, address string) blocker.Reason {
+// checkAddressFree returns why a guest cannot get an address yet: another running guest or a stranger has it.
+func checkAddressFree(p *planner, g *assess.Guest, address string) blocker.Reason {
 	address, _, _ = strings.Cut(address, "/")
-	if other := runsAt(p, address, g); other != "" {
+	if other := otherGuestAt(p, address, g); other != "" {
 		if !waitsForAddressOf(p, p.Guest(other), g, nil) {
 			return blocker.Skipped(other + " still has that address").With(remediation.Apply.To("once that address is free"))
 		}
@@ -29,11 +29,11 @@ func addressTaken(p *planner, g *assess.Guest, address string) blocker.Reason {
 		return blocker.Refused(name + " has that address, and is no longer in the Spec").With(remediation.Delete.To("to delete it", name))
 	}
 	a, _ := netip.ParseAddr(address) // nobody has the zero address, which dhcp gives
-	return refuseStrangersAddress(p, g, a)
+	return checkAddressOwner(p, g, a)
 }
 
-// runsAt returns a guest other than g that runs at an address, or "".
-func runsAt(p *planner, address string, g *assess.Guest) string {
+// otherGuestAt returns a guest other than g that runs at an address, or "".
+func otherGuestAt(p *planner, address string, g *assess.Guest) string {
 	for _, name := range p.runningAt()[address] {
 		if name != g.Name {
 			return name
@@ -49,7 +49,7 @@ func waitsForAddressOf(p *planner, g, last *assess.Guest, visited []string) bool
 		return false
 	}
 	for _, nic := range g.Stated.NICs {
-		switch next := runsAt(p, nic.Address.Addr().String(), g); {
+		switch next := otherGuestAt(p, nic.Address.Addr().String(), g); {
 		case next == "":
 		case next == last.Name, waitsForAddressOf(p, p.Guest(next), last, append(visited, g.Name)):
 			return true
@@ -65,12 +65,12 @@ func checkNewAddresses(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	}
 	for i, nic := range g.Stated.NICs {
 		if assess.NewAddress(g.Stated, i, g.Record) {
-			f.Add(refuseStrangersAddress(p, g, nic.Address.Addr()))
+			f.Add(checkAddressOwner(p, g, nic.Address.Addr()))
 		}
 	}
 }
 
-func refuseStrangersAddress(p *planner, g *assess.Guest, a netip.Addr) blocker.Reason {
+func checkAddressOwner(p *planner, g *assess.Guest, a netip.Addr) blocker.Reason {
 	owner := p.OtherAddressOwner(a)
 	if owner == "" {
 		return blocker.Reason{}
@@ -79,17 +79,17 @@ func refuseStrangersAddress(p *planner, g *assess.Guest, a netip.Addr) blocker.R
 	return blocker.Refused(fmt.Sprintf("%s is the address of %s", a, owner)).With(p.Edit(key, "change that machine's address, or set a different ip in %s", key).Then(remediation.Plan))
 }
 
-// refuseClusterAddresses refuses a new cluster, and VMs for it, while its addresses are those of something else.
-func refuseClusterAddresses(p *planner) blocker.Reason {
+// checkClusterAddresses refuses a new cluster, and VMs for it, while its addresses are those of something else.
+func checkClusterAddresses(p *planner) blocker.Reason {
 	if p.VIPTaken != "" {
 		return blocker.Refused("k3s.endpoint.vip is the address of " + p.VIPTaken)
 	}
-	return refuseOverlap(p)
+	return checkNetworkOverlap(p)
 }
 
-// refuseOverlap refuses a new cluster whose nodes would lose a real network when k3s starts. A cluster that is restored
+// checkNetworkOverlap refuses a new cluster whose nodes would lose a real network when k3s starts. A cluster that is restored
 // keeps the networks that it had.
-func refuseOverlap(p *planner) blocker.Reason {
+func checkNetworkOverlap(p *planner) blocker.Reason {
 	restores := p.Desired.Cluster.GetRestoration() != nil || p.Desired.Operation.Is(assess.OpRestore)
 	if restores || p.overlap() == "" {
 		return blocker.Reason{}
@@ -102,7 +102,7 @@ func refuseOverlap(p *planner) blocker.Reason {
 
 // whyFollow says why a node's k3s must use another address, or returns "".
 func whyFollow(p *planner, g *assess.Guest) string {
-	if g.Situation == assess.StillBooting && reachable(p, g) {
+	if g.Situation == assess.StillBooting && isReachable(p, g) {
 		return "the guest is unreachable over SSH"
 	}
 	return g.Uses.Why
@@ -119,13 +119,13 @@ func followAddress(p *planner, g *assess.Guest) need {
 	case g.Want.IsAgent():
 		n.restart = changeSettings(p, g)
 	default:
-		follow(p, g, n.follow, nil)
+		updateK3sAddresses(p, g, n.follow, nil)
 	}
 	return n
 }
 
-// follow makes a node's k3s use the present addresses, or says why not. servers get their new addresses first.
-func follow(p *planner, g *assess.Guest, why string, servers []*assess.Guest) {
+// updateK3sAddresses makes a node's k3s use the present addresses, or says why not. servers get their new addresses first.
+func updateK3sAddresses(p *planner, g *assess.Guest, why string, servers []*assess.Guest) {
 	var f blocker.Reasons
 	f.Add(p.Cluster.MayWrite())
 	f.Add(checkChangeable(p, g))
@@ -143,7 +143,7 @@ func follow(p *planner, g *assess.Guest, why string, servers []*assess.Guest) {
 	if fact.IsYes(p.Node(g).GetReady()) {
 		d.Cause = AddressChanged
 	}
-	if reason := cmp.Or(f.Reason(), p.policy.postpones(d)); reason.Blocks() {
+	if reason := cmp.Or(f.Reason(), p.policy.checkPostponed(d)); reason.Blocks() {
 		p.block(g, Follow, reason.After(why+": "))
 		return
 	}
@@ -160,8 +160,8 @@ func followServers(p *planner, needs needs) {
 	var changing []*assess.Guest
 	readdressed := map[string]string{} // servers that restart with another address, by their present one
 	for _, s := range p.servers {
-		restarts := p.started(s) && needs[s.Name].restart.reason != "" && hasOtherAddress(s)
-		if newAddress := needs[s.Name].follow != "" || restarts; !p.acts(s) || !newAddress {
+		restarts := p.startsGuest(s) && needs[s.Name].restart.reason != "" && hasOtherAddress(s)
+		if newAddress := needs[s.Name].follow != "" || restarts; !p.actsOn(s) || !newAddress {
 			continue
 		}
 
@@ -178,7 +178,7 @@ func followServers(p *planner, needs needs) {
 	leaving := leavingServers(p)
 	for _, g := range p.guests {
 		n := needs[g.Name]
-		if !g.Want.IsAgent() || p.leftAlone(g) || p.started(g) || n.moves() {
+		if !g.Want.IsAgent() || p.isBlocked(g) || p.startsGuest(g) || n.moves() {
 			continue
 		}
 
@@ -189,7 +189,7 @@ func followServers(p *planner, needs needs) {
 			n.follow = "server " + server + ", which this worker connects to, will be deleted"
 		}
 		if n.follow != "" {
-			follow(p, g, n.follow, changing)
+			updateK3sAddresses(p, g, n.follow, changing)
 		}
 	}
 }
@@ -207,14 +207,14 @@ func leavingServers(p *planner) map[string]string {
 
 // warnOfOtherSubnet warns if a server's new address is in the subnet of no other server.
 func warnOfOtherSubnet(p *planner, g *assess.Guest) {
-	if to := g.Stated.NICs[0]; to.Address.IsValid() && !nearServers(p, g, to) {
+	if to := g.Stated.NICs[0]; to.Address.IsValid() && !isInServerSubnet(p, g, to) {
 		p.note(g, blocker.Warning(fmt.Sprintf("%s is in a different subnet; the server can only rejoin if the other servers can reach that address", to.Address.Addr())).With(
 			p.Edit("guests."+g.Name, "if they cannot, set the old address in guests.%s.networks", g.Name).Then(remediation.Apply)))
 	}
 }
 
-// nearServers reports whether an address is in the subnet of another server, or there is no other server.
-func nearServers(p *planner, g *assess.Guest, to spec.NIC) bool {
+// isInServerSubnet reports whether an address is in the subnet of another server, or there is no other server.
+func isInServerSubnet(p *planner, g *assess.Guest, to spec.NIC) bool {
 	alone := true
 	for _, s := range p.servers {
 		if s.Name == g.Name {

@@ -44,7 +44,7 @@ func adoptGuest(p *planner, g *assess.Guest) blocker.Reason {
 	case g.VM != nil:
 		reason := cmp.Or(g.Blocked, checkChangeable(p, g))
 		if !reason.Blocks() {
-			takeBack(p, g, Requested, "reads the SSH host keys and the hostname again, and adds the host agent's SSH key if it is missing")
+			reclaimGuest(p, g, Requested, "reads the SSH host keys and the hostname again, and adds the host agent's SSH key if it is missing")
 		}
 		return reason
 	case vmid == 0:
@@ -71,9 +71,9 @@ func adoptGuest(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// takeBack reads a guest's identity again through its guest agent, and gives the agent access. The guest's other
+// reclaimGuest reads a guest's identity again through its guest agent, and gives the agent access. The guest's other
 // changes follow in the next plan, which knows what is in the guest.
-func takeBack(p *planner, g *assess.Guest, cause Cause, reason string) {
+func reclaimGuest(p *planner, g *assess.Guest, cause Cause, reason string) {
 	p.add(Decision{Guest: g, Kind: TakeBack, Cause: cause, Reason: reason})
 }
 
@@ -102,7 +102,7 @@ func adoptOlderCopy(p *planner, g *assess.Guest) blocker.Reason {
 	} else if g.Want.IsK3sNode() {
 		p.note(g, blocker.Info("adoption alone does not put the guest back into service").With(remediation.Apply.To("afterwards")))
 	}
-	takeBack(p, assess.AdoptedFrom(g, g.Host, g.VM), Requested,
+	reclaimGuest(p, assess.AdoptedFrom(g, g.Host, g.VM), Requested,
 		fmt.Sprintf("VM %d, a copy of generation %d, gets the current ownership marker and any missing snippet; its disks are not changed", g.VMID, g.Owner.Generation))
 	return blocker.Reason{}
 }
@@ -154,8 +154,8 @@ func describeAdoption(g *assess.Guest) string {
 // homelab changes a k3s that another tool has installed only after a takeover, which a person confirms by name. From then
 // on, the node follows the same rules as any other.
 
-// takesOver reports whether a person has confirmed the takeover of a node, for this plan or for one that was interrupted.
-func takesOver(p *planner, g *assess.Guest) bool {
+// isTakeoverConfirmed reports whether a person has confirmed the takeover of a node, for this plan or for one that was interrupted.
+func isTakeoverConfirmed(p *planner, g *assess.Guest) bool {
 	if !g.ForeignK3s() || g.Want.K3s == nil || !g.HasJoined() {
 		return false
 	}
@@ -174,7 +174,7 @@ func checkTakeover(p *planner, g *assess.Guest) blocker.Reason {
 	case g.InTakeover():
 		return blocker.Reason{}
 	case len(in.GetObstacles()) > 0:
-		return refuseObstacles(in)
+		return explainTakeoverObstacles(in)
 	case running != "" && running != look.GetVersion():
 		return blocker.Refused(fmt.Sprintf("k3s %s is running, but the installed binary is %s", running, look.GetVersion())).With(
 			remediation.Restart.To("to finish that upgrade first", g.Name))
@@ -182,7 +182,7 @@ func checkTakeover(p *planner, g *assess.Guest) blocker.Reason {
 	return p.CheckDeclared(g)
 }
 
-func refuseObstacles(in *homelabv1.K3SInstallation) blocker.Reason {
+func explainTakeoverObstacles(in *homelabv1.K3SInstallation) blocker.Reason {
 	return blocker.Refused("homelab cannot take over this k3s installation: " + strings.Join(in.GetObstacles(), "; ")).With(
 		remediation.Manual("correct this in the guest, or keep managing k3s with the tool that installed it"))
 }
@@ -259,7 +259,7 @@ func checkAdoptedK3s(p *planner, g *assess.Guest) blocker.Reason {
 	case look != nil && !fact.IsYes(look.GetLooked()):
 		p.note(g, blocker.Warning("homelab could not check whether the VM runs k3s"+blocker.Because(look.GetLooked())))
 	case len(in.GetObstacles()) > 0:
-		p.note(g, refuseObstacles(in).As(blocker.Warning))
+		p.note(g, explainTakeoverObstacles(in).As(blocker.Warning))
 	case declaration.Blocks():
 		p.note(g, declaration)
 	case in.GetLayout() == homelabv1.K3SLayout_K3S_LAYOUT_FOREIGN:
@@ -274,5 +274,5 @@ func checkForeignServers(p *planner, g *assess.Guest) blocker.Reason {
 	if len(p.Cluster.Servers()) == 0 || slices.ContainsFunc(p.servers, followsSpec) {
 		return blocker.Reason{}
 	}
-	return refuseOtherSettings(p, g)
+	return checkCriticalSettings(p, g)
 }

@@ -9,13 +9,13 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// apply decides what makes the hosts match the Spec. The rules are listed by priority: a repair comes before a
+// decideApply decides what makes the hosts match the Spec. The rules are listed by priority: a repair comes before a
 // restart, and a restart before a move, so that a failed move holds up no repair.
-func apply(p *planner) {
+func decideApply(p *planner) {
 	rollBackTemplates(p)
 	needs := needs{}
 	for _, g := range p.guests {
-		if !covers(p, g) {
+		if !coversGuest(p, g) {
 			p.skip(g)
 		} else if n := decideGuest(p, g); n.any() {
 			needs[g.Name] = n
@@ -33,14 +33,14 @@ func apply(p *planner) {
 
 	startDroppedVoters(p)
 	dropped := deleteDeadServers(p, p.Deletions())
-	joinMembers(p, needs)
+	joinNodes(p, needs)
 	finishJoins(p)
 	labelNodes(p)
 	uncordonNodes(p)
 
-	freeKeptDisks(p)
+	freeRetainedDisks(p)
 	verifyGuests(p)
-	deleteDropped(p, dropped)
+	deleteDroppedGuests(p, dropped)
 	placeSnippets(p, assess.Operation{})
 	protectGuests(p)
 
@@ -48,7 +48,7 @@ func apply(p *planner) {
 	noteHosts(p)
 	noteOldStorages(p)
 	noteDropped(p)
-	noteReplaced(p)
+	noteReplacedVMs(p)
 	noteOutdated(p)
 }
 
@@ -73,7 +73,7 @@ type needs map[string]need
 
 // decideGuest decides what happens to one guest up to its boot.
 func decideGuest(p *planner, g *assess.Guest) need {
-	if rename(p, g) || rollBack(p, g).Blocks() {
+	if renameGuest(p, g) || rollBackGuest(p, g).Blocks() {
 		return need{}
 	}
 
@@ -82,11 +82,11 @@ func decideGuest(p *planner, g *assess.Guest) need {
 	case g.Blocked.Blocks():
 		p.block(g, Nothing, g.Blocked)
 	case g.Situation == assess.Absent, g.Situation == assess.HalfBuilt, g.Situation == assess.Unfinished:
-		create(p, g)
+		createGuest(p, g)
 	case g.Want.Standby():
 		return decideStandby(p, g)
 	case g.WhyLockedOut() != "" && !g.Host.Blocked.Blocks():
-		takeBack(p, g, Unhealthy, g.WhyLockedOut()+"; the ownership marker is valid, so access is restored through the QEMU guest agent")
+		reclaimGuest(p, g, Unhealthy, g.WhyLockedOut()+"; the ownership marker is valid, so access is restored through the QEMU guest agent")
 	case g.Want.K3s != nil && g.Situation == assess.Booted && p.CheckDeclared(g).Blocks():
 		p.block(g, Nothing, p.CheckDeclared(g))
 	case needsSettingAside(p, g) && !p.Desired.Destroy[g.Name]:
@@ -96,7 +96,7 @@ func decideGuest(p *planner, g *assess.Guest) need {
 	case whyFollow(p, g) != "":
 		return followAddress(p, g)
 	case needsNewK3s(p, g):
-		if !attachRetained(p, g) {
+		if !attachRetainedDisks(p, g) {
 			return need{newK3s: true}
 		}
 		return need{newK3s: true, restart: changeSettings(p, g)}
@@ -109,10 +109,10 @@ func decideGuest(p *planner, g *assess.Guest) need {
 // decideStandby gives a guest that stays off its disks, its host and its settings.
 func decideStandby(p *planner, g *assess.Guest) need {
 	switch {
-	case !attachRetained(p, g):
+	case !attachRetainedDisks(p, g):
 		return need{}
 	case g.Target != nil:
-		return move(p, g)
+		return decideMove(p, g)
 	}
 	return need{restart: changeSettings(p, g)}
 }
@@ -121,7 +121,7 @@ func decideStandby(p *planner, g *assess.Guest) need {
 func decideByHealth(p *planner, g *assess.Guest) need {
 	r := chooseRepair(p, g)
 	until := g.Condition.DueAt
-	if k3sStarting(p, g) {
+	if isK3sStarting(p, g) {
 		until = g.ReadyBy()
 	} else if _, log, _ := strings.Cut(g.K3sActive().GetReason(), "\n"); log != "" && g.Condition.OfK3s() {
 		p.note(g, blocker.Info("last lines of the k3s log:\n"+log))
@@ -130,15 +130,15 @@ func decideByHealth(p *planner, g *assess.Guest) need {
 	switch {
 	case r.kind == Recreate, g.Record.Recreating && p.MissingSystemDisk(g) != nil:
 		return need{recreate: true}
-	case !attachRetained(p, g):
+	case !attachRetainedDisks(p, g):
 		return need{}
 	case r.blocked.Blocks():
 		p.block(g, Nothing, waitUntil(p, r.blocked, until))
 		return need{}
 	case g.Target != nil && r.kind == Nothing && (g.Situation == assess.Booted || g.Situation == assess.Stopped):
-		return move(p, g)
+		return decideMove(p, g)
 	case g.Target != nil && r.kind == Start && startsOnTarget(p, g):
-		n := move(p, g)
+		n := decideMove(p, g)
 		n.restart.start = true
 		return n
 	case g.Target != nil:
@@ -150,9 +150,9 @@ func decideByHealth(p *planner, g *assess.Guest) need {
 	case r.kind != Nothing:
 		repairInPlace(p, g, r)
 	case g.Situation == assess.StillBooting && g.VM.GetPower() != homelabv1.Power_POWER_RUNNING:
-		p.block(g, Boot, blocker.Skipped(assess.PowerUnknownText(g)).With(later("try again in a minute"), ToWake("if the problem persists", g)))
+		p.block(g, Boot, blocker.Skipped(assess.PowerUnknownText(g)).With(waitFix("try again in a minute"), ToWake("if the problem persists", g)))
 	case g.Condition.Doubted:
-		p.block(g, Boot, blocker.Skipped(g.Condition.Reason).With(later("try again in a minute"), ToWake("if the problem persists", g)))
+		p.block(g, Boot, blocker.Skipped(g.Condition.Reason).With(waitFix("try again in a minute"), ToWake("if the problem persists", g)))
 	case g.Situation == assess.StillBooting && !g.Condition.Warning.Blocks():
 		awaitBoot(p, g)
 	}

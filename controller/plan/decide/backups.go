@@ -32,7 +32,7 @@ func noteRestore(p *planner, g *assess.Guest) {
 	note.Cause = homelabv1.Cause_CAUSE_HAS_BACKUP
 	if k := p.DiskForUndo(g); k != nil && g.VM != nil {
 		claims, _ := p.HoldOn(*k)
-		_, asMember := checkUndoMember(p, g, k)
+		_, asMember := checkUndoOfNode(p, g, k)
 		_, mounts := checkUndoMounts(p, g, k)
 		if len(claims) > 0 && !cmp.Or(checkUndo(p, g, k), asMember, mounts).Blocks() {
 			note.Offer(remediation.Undo.To("to get them back with the old system disk", g.Name))

@@ -18,7 +18,7 @@ import (
 // initCluster creates the cluster on the first server that can do it. It returns that server, or why there is none.
 func initCluster(p *planner, members []*assess.Guest) (*assess.Guest, blocker.Reason) {
 	unchecked, reason := checkInit(p, nil)
-	reason = cmp.Or(refuseClusterAddresses(p), reason)
+	reason = cmp.Or(checkClusterAddresses(p), reason)
 	if reason.Blocks() {
 		return nil, reason.After("cannot create a new cluster: ")
 	}
@@ -31,12 +31,12 @@ func initCluster(p *planner, members []*assess.Guest) (*assess.Guest, blocker.Re
 			continue
 		}
 		// The policy leaves this new server out. A full apply would create the cluster on it, so do not pick another.
-		if !covers(p, g) && !g.WasHealthy() {
-			return nil, noCluster().As(blocker.Skipped)
+		if !coversGuest(p, g) && !g.WasHealthy() {
+			return nil, explainNoCluster().As(blocker.Skipped)
 		}
 
 		reason := checkK3sInstall(p, g)
-		if !reason.Blocks() && begun != "" && !p.has(g, Recreate) && !initEnded(p, g) {
+		if !reason.Blocks() && begun != "" && !p.has(g, Recreate) && !canRepeatInit(p, g) {
 			reason = blocker.Skipped("cluster creation has started on this server, but the cluster does not respond yet").With(remediation.K3sLogs.To("to see why", g.Name)).With(cluster.StartOver("if the problem persists, ")...)
 		}
 		if reason.Blocks() {
@@ -65,9 +65,9 @@ func initCluster(p *planner, members []*assess.Guest) (*assess.Guest, blocker.Re
 	return nil, blocker.Skipped("there is no cluster yet, and no server to create one")
 }
 
-// initEnded reports whether an interrupted cluster-init may run again: it left no data, its k3s is not running, or
+// canRepeatInit reports whether an interrupted cluster-init may run again: it left no data, its k3s is not running, or
 // the API answers and the guest is not a full etcd member.
-func initEnded(p *planner, g *assess.Guest) bool {
+func canRepeatInit(p *planner, g *assess.Guest) bool {
 	k := g.Look.GetK3S()
 	if g.VM == nil || g.NeverBooted() || fact.IsNo(k.GetServerData()) || fact.IsNo(k.GetServerActive()) {
 		return true
@@ -144,7 +144,7 @@ func checkServerData(p *planner, g *assess.Guest) (afterBoot bool, why blocker.R
 		return false, blocker.Skipped("server " + g.Name + " already has k3s server data").With(cluster.StartOver("if that cluster is lost, ")...)
 	case g.NeverBooted():
 		return true, blocker.Reason{}
-	case g.Hangs() && !p.started(g):
+	case g.Hangs() && !p.startsGuest(g):
 		return false, blocker.Skipped("server " + g.Name + " must be checked first, but does not respond").With(ToWake("to restart it", g)).With(cluster.StartOver("if it is beyond repair, ")...)
 	case p.boots(g):
 		return false, blocker.Skipped("server " + g.Name + " must be checked first, but is still starting").With(remediation.Apply.To("once it has booted"))
@@ -154,7 +154,7 @@ func checkServerData(p *planner, g *assess.Guest) (afterBoot bool, why blocker.R
 
 // forgetCluster gives up a cluster in which no server answers, so that a new one can be created.
 func forgetCluster(p *planner, _ assess.Operation) {
-	if p.Spec.K3s == nil || !oldClusterInTheWay(p) {
+	if p.Spec.K3s == nil || !isBlockedByOldCluster(p) {
 		p.noteFleet(blocker.Info("there is no old cluster to discard"))
 		return
 	}
@@ -170,15 +170,15 @@ func forgetCluster(p *planner, _ assess.Operation) {
 
 	p.noteFleet(blocker.Warning("the old cluster is discarded, including its Deployments, Secrets and PersistentVolumeClaims"))
 	warnOfDroppedClaims(p, nil)
-	if _, t := survivors(p); t.Holds() {
+	if _, t := survivingServers(p); t.Holds() {
 		reason := blocker.Warning(fmt.Sprintf("%d of %d servers are still running, so the old cluster may be repairable", t.Up, t.Voters))
 		p.noteFleet(cmp.Or(p.Quorum.Apart.As(blocker.Warning).After(reason.Text+": "), reason.With(remediation.K3sStatus.To("see"))))
 	}
-	giveUpCluster(p)
+	discardCluster(p)
 }
 
-// oldClusterInTheWay reports whether a cluster, or the data of one, keeps a new cluster from starting.
-func oldClusterInTheWay(p *planner) bool {
+// isBlockedByOldCluster reports whether a cluster, or the data of one, keeps a new cluster from starting.
+func isBlockedByOldCluster(p *planner) bool {
 	first := p.Desired.Cluster.GetFirstGuest()
 	firstIsServer := slices.ContainsFunc(p.guests, func(g *assess.Guest) bool { return g.Name == first && g.Want.IsServer() })
 	begunElsewhere := p.Desired.Cluster != nil && !firstIsServer
@@ -188,15 +188,15 @@ func oldClusterInTheWay(p *planner) bool {
 
 // A restore and a new cluster both begin by giving up the present cluster. The next plan then creates the new one.
 
-// givenUp reports whether a person named a guest to be destroyed. A guest with the Spec's name does not count,
+// isDiscarded reports whether a person named a guest to be destroyed. A guest with the Spec's name does not count,
 // because that name confirms the whole operation.
-func givenUp(p *planner, g *assess.Guest) bool {
+func isDiscarded(p *planner, g *assess.Guest) bool {
 	return p.Desired.Destroy[g.Name] && g.Name != p.Spec.Name
 }
 
-// survivors returns the servers that may still have the cluster's data and are not given up.
-func survivors(p *planner) ([]*assess.Guest, cluster.Tally) {
-	return p.Quorum.Survivors(func(g *assess.Guest) bool { return givenUp(p, g) })
+// survivingServers returns the servers that may still have the cluster's data and are not given up.
+func survivingServers(p *planner) ([]*assess.Guest, cluster.Tally) {
+	return p.Quorum.Survivors(func(g *assess.Guest) bool { return isDiscarded(p, g) })
 }
 
 // checkGiveUp returns why the cluster must not be given up: one of its servers may come back.
@@ -208,7 +208,7 @@ func checkGiveUp(p *planner) blocker.Reason {
 		return blocker.Skipped("a server may be running on a host that cannot be checked: "+blocker.JoinFirst(unseen, 3)).With(remediation.Hosts.To("to list the hosts"), assess.DisableHost)
 	}
 
-	left, t := survivors(p)
+	left, t := survivingServers(p)
 	var off, unchecked []string
 	mayRecover := p.Desired.GivenUpFor == "" && !p.Desired.OutageAssumed && !p.Cluster.Answers()
 	for _, s := range left {
@@ -224,14 +224,14 @@ func checkGiveUp(p *planner) blocker.Reason {
 	switch begun := p.Desired.GivenUpFor != ""; {
 	case len(unchecked) > 0 && (begun || p.Cluster.Answers()):
 		return blocker.Skipped(strings.Join(unchecked, ", ")+" cannot be checked, and would keep the current cluster data").With(
-			remediation.Why.To("see", unchecked[0]), destroying(asked(p), "or, to destroy the VMs and their system disks", unchecked...))
+			remediation.Why.To("see", unchecked[0]), withDestroyFlags(requestedCommand(p), "or, to destroy the VMs and their system disks", unchecked...))
 	case len(unchecked) > 0:
 		return blocker.Skipped("the cluster may still recover: "+strings.Join(unchecked, ", ")+" has just started, or cannot be checked").With(
-			later("try again in a few minutes"), remediation.Why.To("or see", unchecked[0]),
-			destroying(asked(p), "if that does not help, destroy the VMs and their system disks", unchecked...))
+			waitFix("try again in a few minutes"), remediation.Why.To("or see", unchecked[0]),
+			withDestroyFlags(requestedCommand(p), "if that does not help, destroy the VMs and their system disks", unchecked...))
 	case !begun && !p.Cluster.Answers() && len(off) > 0 && t.Holds():
 		return blocker.Refused(fmt.Sprintf("the cluster can still recover: %d of %d servers exist and %d are needed, but some are not running (%s)", t.Up, t.Voters, t.Needed(), strings.Join(off, ", "))).With(
-			remediation.Start.To("to start them", off...), destroying(asked(p), "if they do not start, destroy the VMs and their system disks", off...))
+			remediation.Start.To("to start them", off...), withDestroyFlags(requestedCommand(p), "if they do not start, destroy the VMs and their system disks", off...))
 	}
 	return checkStartOver(p)
 }
@@ -243,7 +243,7 @@ func checkStartOver(p *planner) blocker.Reason {
 	if p.VIPTaken != "" {
 		f.Refuse("k3s.endpoint.vip is the address of %s", p.VIPTaken).Offer(p.Edit("k3s.endpoint.vip", "choose a free address"))
 	}
-	f.Add(refuseOverlap(p))
+	f.Add(checkNetworkOverlap(p))
 
 	can := false
 	for _, g := range p.guests {
@@ -256,8 +256,8 @@ func checkStartOver(p *planner) blocker.Reason {
 			continue
 		}
 
-		if !givenUp(p, g) {
-			f.Add(refuseUnmounted(g))
+		if !isDiscarded(p, g) {
+			f.Add(checkDisksMounted(g))
 		}
 
 		var against blocker.Reasons
@@ -285,14 +285,14 @@ func checkStartOver(p *planner) blocker.Reason {
 	return reason.After("no cluster could be started afterwards: ")
 }
 
-// giveUpCluster removes the cluster's state from all nodes, because it would keep a new cluster from starting. Before that,
+// discardCluster removes the cluster's state from all nodes, because it would keep a new cluster from starting. Before that,
 // it checks that k3s can be installed again in each.
-func giveUpCluster(p *planner) {
+func discardCluster(p *planner) {
 	p.result.ForgetsCluster = true
-	p.confirm(p.Spec.Name)
+	p.requireConfirmation(p.Spec.Name)
 
 	for _, g := range p.guests {
-		if g.Want.IsK3sNode() && g.Situation == assess.Booted && !givenUp(p, g) && !checkChangeable(p, g).Blocks() {
+		if g.Want.IsK3sNode() && g.Situation == assess.Booted && !isDiscarded(p, g) && !checkChangeable(p, g).Blocks() {
 			addReinstallCheck(p, g)
 		}
 		if g.VM == nil || g.Want.K3s == nil {
@@ -303,7 +303,7 @@ func giveUpCluster(p *planner) {
 			p.note(g, reason.As(blocker.Warning).After("the old cluster's k3s cannot be removed from this guest: ").With(remediation.Apply.To("to rejoin the guest afterwards")))
 			continue
 		}
-		wipe(p, g)
+		wipeGuest(p, g)
 	}
 
 	for _, g := range p.guests {
@@ -313,8 +313,8 @@ func giveUpCluster(p *planner) {
 	}
 }
 
-// nothingToWipe reports whether a guest can stay as it is when its cluster is given up.
-func nothingToWipe(g *assess.Guest) bool {
+// hasNothingToWipe reports whether a guest can stay as it is when its cluster is given up.
+func hasNothingToWipe(g *assess.Guest) bool {
 	k := g.Look.GetK3S()
 	staysOff := g.Situation == assess.Stopped && g.Want.Standby()
 	hasOwnUnit := k.GetInstallation() != nil && g.KeepsInstallation() // a join would overwrite its settings
@@ -340,10 +340,10 @@ func checkWipe(p *planner, g *assess.Guest) blocker.Reason {
 	switch reason := checkChangeable(p, g); {
 	case reason.Blocks():
 		return reason
-	case givenUp(p, g):
+	case isDiscarded(p, g):
 		_, reason = checkDestruction(p, g, withCluster, true)
 		return reason
-	case nothingToWipe(g), g.Situation == assess.Booted:
+	case hasNothingToWipe(g), g.Situation == assess.Booted:
 		return blocker.Reason{}
 	case g.Situation == assess.Stopped:
 		return checkDisksUsable(g)
@@ -353,14 +353,14 @@ func checkWipe(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Skipped("the guest cannot be checked")
 }
 
-// wipe stops the old cluster's k3s in a guest, or destroys a guest that is given up.
-func wipe(p *planner, g *assess.Guest) {
+// wipeGuest stops the old cluster's k3s in a guest, or destroys a guest that is given up.
+func wipeGuest(p *planner, g *assess.Guest) {
 	d := Decision{Guest: g, Kind: Wipe, Cause: Requested, Disrupts: RestartsK3s}
 	switch {
-	case givenUp(p, g):
+	case isDiscarded(p, g):
 		deleteVM(p, g, cluster.Removal{}, Requested, "named with --destroy; the next apply creates the guest again")
 		return
-	case nothingToWipe(g):
+	case hasNothingToWipe(g):
 		return
 	case g.Situation == assess.Stopped:
 		var reason blocker.Reason
@@ -420,7 +420,7 @@ func knownClaims(p *planner) (all []droppedClaim) {
 		for _, v := range p.VolumesOn(g) {
 			placed[v.Claim] = true
 			fate := "the files remain in " + placeOfFiles(g.Name, v)
-			if givenUp(p, g) {
+			if isDiscarded(p, g) {
 				fate = "the files are in " + placeOfFiles(g.Name, v) + ", and that guest will be destroyed"
 			}
 			all = append(all, droppedClaim{v, fate})

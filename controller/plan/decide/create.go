@@ -19,9 +19,9 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// create creates the guest's VM or completes its creation, and starts it unless it is a standby.
-func create(p *planner, g *assess.Guest) {
-	obstacle := cmp.Or(refuseRunning(p, g), checkDatastore(p, g), checkJoinExisting(p, g), checkForeignServers(p, g), checkCreation(p, g))
+// createGuest creates the guest's VM or completes its creation, and starts it unless it is a standby.
+func createGuest(p *planner, g *assess.Guest) {
+	obstacle := cmp.Or(checkLostVMIsOff(p, g), checkDatastore(p, g), checkJoinExisting(p, g), checkForeignServers(p, g), checkCreation(p, g))
 	if obstacle.Blocks() {
 		p.block(g, Create, obstacle)
 		return
@@ -52,7 +52,7 @@ func create(p *planner, g *assess.Guest) {
 	warnOfBridges(p, g)
 	warnOfUSB(p, g)
 
-	returning := growReturning(p, g, diskReturn(p, g, c.Slots))
+	returning := growReturningDisks(p, g, diskReturn(p, g, c.Slots))
 	d := p.add(Decision{Guest: g, Kind: Create, Cause: cause, Details: Details{Needs: needs, Creation: c, Return: returning}})
 	if !g.Want.Standby() {
 		d.Starts = g.VM.GetPower() != homelabv1.Power_POWER_RUNNING
@@ -122,7 +122,7 @@ func checkCreation(p *planner, g *assess.Guest) blocker.Reason {
 		var f blocker.Reasons
 		f.Add(checkChangeable(p, g))
 		f.Add(checkPlaceholder(p, g))
-		f.Add(runsWithoutDisks(g))
+		f.Add(checkNotRunningWithoutDisks(g))
 		f.Add(g.Lacks)
 		return f.Reason()
 	}
@@ -130,20 +130,20 @@ func checkCreation(p *planner, g *assess.Guest) blocker.Reason {
 	var f blocker.Reasons
 	f.Add(g.Host.Blocked)
 	f.Add(checkPlaceholder(p, g))
-	f.Add(missingDisks(g))
+	f.Add(checkOldDisksFound(g))
 	if len(p.Fleet.Unseen) > 0 {
 		f.Unknown("not created, because the guest may exist on a host that cannot be checked: %s", blocker.FewReasons(p.Fleet.Unseen, 3))
 	}
-	f.Add(unseenOnLastHost(p, g))
+	f.Add(checkGoneFromLastHost(p, g))
 
-	f.Add(addressOfDropped(p, g))
+	f.Add(checkAddressOfDroppedGuest(p, g))
 	checkNewAddresses(p, g, &f)
 	if g.Want.IsK3sNode() && !p.ClusterExists {
-		f.Add(refuseClusterAddresses(p))
+		f.Add(checkClusterAddresses(p))
 	}
 
 	f.Add(g.NoVMID)
-	f.Add(nameTaken(p, g))
+	f.Add(checkNameFree(p, g))
 	if g.Want.IsK3sNode() && p.Spec.K3s != nil {
 		if state, why := p.Membership(g); state == cluster.Stale {
 			_, reason := checkStaleRemoval(p, g, why)
@@ -156,8 +156,8 @@ func checkCreation(p *planner, g *assess.Guest) blocker.Reason {
 	return f.Reason()
 }
 
-// nameTaken refuses a guest whose name another VM has.
-func nameTaken(p *planner, g *assess.Guest) blocker.Reason {
+// checkNameFree refuses a guest whose name another VM has.
+func checkNameFree(p *planner, g *assess.Guest) blocker.Reason {
 	named := g.WithoutAbandoned(p.Fleet.Named[g.Name])
 	if len(named) == 0 {
 		return blocker.Reason{}
@@ -175,8 +175,8 @@ func checkImageNames(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	}
 }
 
-// unseenOnLastHost refuses a guest whose VM may still exist on the host where it was last, which cannot be observed.
-func unseenOnLastHost(p *planner, g *assess.Guest) blocker.Reason {
+// checkGoneFromLastHost refuses a guest whose VM may still exist on the host where it was last, which cannot be observed.
+func checkGoneFromLastHost(p *planner, g *assess.Guest) blocker.Reason {
 	last := g.Record.Host
 	vmid := g.Record.VMID
 	if at, seen := p.Fleet.LastSeen(g.Name); seen {
@@ -198,8 +198,8 @@ func unseenOnLastHost(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Refused(was + "cannot be checked: " + h.Silence(p.Now))
 }
 
-// addressOfDropped refuses a guest whose address a running guest has, which left the Spec.
-func addressOfDropped(p *planner, g *assess.Guest) blocker.Reason {
+// checkAddressOfDroppedGuest refuses a guest whose address a running guest has, which left the Spec.
+func checkAddressOfDroppedGuest(p *planner, g *assess.Guest) blocker.Reason {
 	for _, nic := range g.Want.NICs {
 		if name := p.DroppedAt(nic.Address.Addr().String()); nic.Address.IsValid() && name != "" {
 			ways := assess.RenameOrDelete(g.Name, name)
@@ -213,8 +213,8 @@ func addressOfDropped(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// rollBack removes the half-built VM of a guest, if it has one. It returns why that is blocked.
-func rollBack(p *planner, g *assess.Guest) blocker.Reason {
+// rollBackGuest removes the half-built VM of a guest, if it has one. It returns why that is blocked.
+func rollBackGuest(p *planner, g *assess.Guest) blocker.Reason {
 	if g.Situation != assess.HalfBuilt {
 		return blocker.Reason{}
 	}
@@ -262,8 +262,8 @@ func rollBackTemplate(p *planner, open *assess.Intent, cause Cause) *Decision {
 // The rules for guests whose VMs were lost with a removed host. hlctl hosts remove stops no VM, so they first look for
 // signs that the VM still runs.
 
-// refuseRunning refuses to go on without a lost VM while its host is on, or the cluster hears from it.
-func refuseRunning(p *planner, g *assess.Guest) blocker.Reason {
+// checkLostVMIsOff refuses to go on without a lost VM while its host is on, or the cluster hears from it.
+func checkLostVMIsOff(p *planner, g *assess.Guest) blocker.Reason {
 	old := g.Lost
 	if old == nil {
 		return blocker.Reason{}
@@ -293,7 +293,7 @@ func warnOfLoss(p *planner, g *assess.Guest) {
 		p.note(g, blocker.Info(text+"; the guest gets a new system disk"))
 		return
 	}
-	p.confirm(g.Name)
+	p.requireConfirmation(g.Name)
 	p.note(g, blocker.Warning(text+"\n"+strings.Join(lost, "\n")+"\nthe old VM is permanently replaced and must not be started again"))
 }
 
@@ -333,11 +333,11 @@ func lostData(p *planner, g *assess.Guest) (lost []string) {
 	return lost
 }
 
-// deleteLost takes a dropped guest out of the cluster, or returns why not. The controller then deletes its record.
-func deleteLost(p *planner, g *assess.Guest, cause Cause, reason string) blocker.Reason {
-	obstacle := refuseRunning(p, g)
+// deleteLostGuest takes a dropped guest out of the cluster, or returns why not. The controller then deletes its record.
+func deleteLostGuest(p *planner, g *assess.Guest, cause Cause, reason string) blocker.Reason {
+	obstacle := checkLostVMIsOff(p, g)
 	if !obstacle.Blocks() {
-		obstacle = expelRemains(p, g, cause, reason)
+		obstacle = removeStaleNode(p, g, cause, reason)
 	}
 	if !obstacle.Blocks() {
 		p.block(g, Nothing, blocker.Info(fmt.Sprintf("VM %d was lost when %s was removed; the controller deletes its record", g.Lost.VMID, g.Lost.Host)))
@@ -345,8 +345,8 @@ func deleteLost(p *planner, g *assess.Guest, cause Cause, reason string) blocker
 	return obstacle
 }
 
-// noteReplaced warns of replaced VMs on hosts that are on.
-func noteReplaced(p *planner) {
+// noteReplacedVMs warns of replaced VMs on hosts that are on.
+func noteReplacedVMs(p *planner) {
 	for name := range p.Fleet.Lost {
 		for _, at := range p.OldVMs(name) {
 			vmid := at.VM.GetVmid()

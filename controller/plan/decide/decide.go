@@ -50,22 +50,22 @@ var operations = map[assess.OperationKind]func(*planner, assess.Operation){
 	assess.OpSnapshot:         snapshotCluster,
 	assess.OpSnippets:         placeSnippets,
 	assess.OpReturn:           returnToService,
-	assess.OpDefrag:           defragment,
+	assess.OpDefrag:           defragmentEtcd,
 	assess.OpClearOrphans:     clearOrphans,
 	assess.OpFetchImages:      fetchImages,
 	assess.OpPruneImages:      pruneImages,
 	assess.OpRecreate:         recreateNamed,
 	assess.OpRecreateOutdated: recreateOutdated,
-	assess.OpUpgrade:          upgrade,
-	assess.OpRestore:          restore,
+	assess.OpUpgrade:          upgradeNodes,
+	assess.OpRestore:          restoreCluster,
 	assess.OpDrain:            drainHost,
 	assess.OpUndrain:          undrainHost,
 	assess.OpDestroy:          destroyAll,
-	assess.OpFree:             freeNamed,
+	assess.OpFree:             freeNamedPlaceholder,
 	assess.OpForgetCluster:    forgetCluster,
 	assess.OpUpdate:           updateGuests,
 	assess.OpDownload:         downloadUpdates,
-	assess.OpHostTurn:         takeHostTurn,
+	assess.OpHostTurn:         updateHost,
 	assess.OpGate:             verifyReturned,
 	assess.OpRemoveKernels:    removeKernels,
 }
@@ -75,7 +75,7 @@ func All(st *assess.State) Result {
 	p := newPlanner(st)
 	switch op := st.Desired.Operation; {
 	case op == nil:
-		apply(p)
+		decideApply(p)
 		announceEscalation(p)
 	case op.Maintenance != nil && op.Host != "" && st.Fleet.Hosts[op.Host] == nil: // the Spec has changed since the goal began
 		p.noteHost(op.Host, blocker.Refused("the host is no longer in the Spec"))
@@ -84,13 +84,13 @@ func All(st *assess.State) Result {
 	case operations[op.Kind] != nil:
 		operations[op.Kind](p, *op)
 	case op.Everyone:
-		switchAll(p, *op)
+		stopOrStartAll(p, *op)
 	default:
 		operateOnGuests(p, *op)
 	}
 
 	if st.Desired.Operation != nil {
-		labelArrivals(p)
+		labelNewAndMovedNodes(p)
 	}
 	for _, g := range p.guests {
 		if st.Desired.Operation != nil && p.has(g, Init, Restore, Join) {
@@ -102,7 +102,7 @@ func All(st *assess.State) Result {
 
 	uncordonOnlyServer(p)
 	guardWorkloads(p)
-	gateTurns(p)
+	addHealthChecks(p)
 
 	if st.Desired.Operation.IsPreliminary() {
 		p.noteFleet(blocker.Info("an earlier command was interrupted; the remaining work is planned once these guests are back"))
@@ -128,14 +128,14 @@ type planner struct {
 	capacity *assess.Capacity
 
 	// Each of these searches the whole fleet. They run once, because a search for each guest would take quadratic time.
-	runningAt    func() map[string][]string // State.RunningAt
-	overlap      func() string              // State.ClusterOverlap
-	blockedGates func() []blockedGate       // findBlockedGates
+	runningAt           func() map[string][]string  // State.RunningAt
+	overlap             func() string               // State.ClusterOverlap
+	blockedHealthChecks func() []blockedHealthCheck // findBlockedHealthChecks
 }
 
 func newPlanner(st *assess.State) *planner {
 	p := &planner{State: st, ledger: newLedger(st), capacity: st.Capacity(), runningAt: sync.OnceValue(st.RunningAt), overlap: sync.OnceValue(st.ClusterOverlap)}
-	p.blockedGates = sync.OnceValue(func() []blockedGate { return findBlockedGates(p) })
+	p.blockedHealthChecks = sync.OnceValue(func() []blockedHealthCheck { return findBlockedHealthChecks(p) })
 	p.checkSafety = func(d *Decision) blocker.Reason { return admitOutage(p, d) }
 	return p
 }
@@ -160,7 +160,7 @@ func operateOnGuests(p *planner, op assess.Operation) {
 	for _, name := range op.On() {
 		g := p.Guest(name)
 		if g == nil {
-			p.noteOn(name, "", noSuchGuest(p, name))
+			p.noteOn(name, "", explainUnknownGuest(p, name))
 			continue
 		}
 
@@ -178,7 +178,7 @@ func operateOnGuests(p *planner, op assess.Operation) {
 		if p.has(g, Start, Resume) && !p.joins(g) {
 			awaitReady(p, g)
 		}
-		if !p.acts(g) && !p.leftAlone(g) {
+		if !p.actsOn(g) && !p.isBlocked(g) {
 			reason := blocker.Unchanged("nothing to do")
 			reason.Cause = homelabv1.Cause_CAUSE_NOTHING_TO_DO
 			p.block(g, Nothing, reason)
@@ -187,7 +187,7 @@ func operateOnGuests(p *planner, op assess.Operation) {
 
 	for _, g := range guests { // an interrupted run may have drained the node
 		if p.has(g, Start) && p.joins(g) {
-			uncordon(p, g, Uncordon)
+			uncordonLeftover(p, g, Uncordon)
 		}
 	}
 }
@@ -207,7 +207,7 @@ func checkOperation(p *planner, g *assess.Guest, op assess.Operation) blocker.Re
 		}
 		return blocker.Refused("the VM was lost when " + g.Lost.Host + " was removed").With(remediation.Delete.To("to remove the guest from the cluster", g.Name))
 	case g.Host == nil:
-		return refuseUnknownHost(g)
+		return checkHostInSpec(g)
 	case op.Is(assess.OpRemove) && g.Host.Obs == nil:
 		return blocker.Reason{}
 	case g.Blocked.Blocks():
@@ -217,7 +217,7 @@ func checkOperation(p *planner, g *assess.Guest, op assess.Operation) blocker.Re
 	case op.Is(assess.OpDelete, assess.OpUndo), op.Is(assess.OpRemove) && g.Situation == assess.Absent:
 		return blocker.Reason{}
 	case g.VM == nil:
-		return noVM()
+		return explainNoVM()
 	case op.Is(assess.OpRecreate):
 		return blocker.Reason{} // checkDestruction lists all reasons at once
 	case op.Is(assess.OpStart):
@@ -226,8 +226,8 @@ func checkOperation(p *planner, g *assess.Guest, op assess.Operation) blocker.Re
 	return checkChangeable(p, g)
 }
 
-// refuseUnknownHost refuses a guest whose host the Spec lacks.
-func refuseUnknownHost(g *assess.Guest) blocker.Reason {
+// checkHostInSpec refuses a guest whose host the Spec lacks.
+func checkHostInSpec(g *assess.Guest) blocker.Reason {
 	if g.Host != nil {
 		return blocker.Reason{}
 	}
@@ -238,10 +238,10 @@ func refuseUnknownHost(g *assess.Guest) blocker.Reason {
 // requested is the reason of a step that a person asked for.
 const requested = "you requested it"
 
-// noSuchGuest explains that no guest has a name.
-func noSuchGuest(p *planner, name string) blocker.Reason {
+// explainUnknownGuest explains that no guest has a name.
+func explainUnknownGuest(p *planner, name string) blocker.Reason {
 	if len(p.KeptOf(name)) > 0 {
-		return notInSpecForUndo(name)
+		return explainUndoNotInSpec(name)
 	}
 	return blocker.Refused("there is no guest " + name).With(remediation.Guests.To("see"))
 }

@@ -20,10 +20,10 @@ func deleteGuest(p *planner, g *assess.Guest) blocker.Reason {
 		if g.Stated != nil {
 			return blocker.Refused("the VM was lost with host " + g.Lost.Host).With(remediation.Edit("guests."+g.Name, "", "first remove the guest from the Spec").Then(remediation.Apply, "--prune"))
 		}
-		return deleteLost(p, g, Requested, "you requested the deletion")
+		return deleteLostGuest(p, g, Requested, "you requested the deletion")
 	}
 
-	p.confirm(g.Name)
+	p.requireConfirmation(g.Name)
 	if g.Stated != nil {
 		p.note(g, blocker.Warning(fmt.Sprintf("the guest is still in the last applied Spec; unless you remove %s from your file, the next apply creates it again", g.Name)))
 	}
@@ -41,16 +41,16 @@ func deleteGuest(p *planner, g *assess.Guest) blocker.Reason {
 // deleteWithVM deletes a guest that has a VM. It returns what the cluster loses, and why it does nothing.
 func deleteWithVM(p *planner, g *assess.Guest, cause Cause, reason string) (cluster.Removal, blocker.Reason) {
 	l, obstacle := checkDestruction(p, g, forDeletion, true)
-	obstacle = cmp.Or(refuseLastServer(p, g), obstacle, refuseOnlyCopy(p, g))
+	obstacle = cmp.Or(checkSpecHasServer(p, g), obstacle, checkNotOnlyCopy(p, g))
 	if !obstacle.Blocks() {
 		deleteVM(p, g, l, cause, reason)
 	}
 	return l, obstacle
 }
 
-// expelRemains removes the Node and the etcd member of a dropped guest that has no VM, or returns why not. Once its
+// removeStaleNode removes the Node and the etcd member of a dropped guest that has no VM, or returns why not. Once its
 // record is gone, nothing would.
-func expelRemains(p *planner, g *assess.Guest, cause Cause, reason string) blocker.Reason {
+func removeStaleNode(p *planner, g *assess.Guest, cause Cause, reason string) blocker.Reason {
 	if !p.InCluster(g) || g.Stated != nil {
 		return blocker.Reason{}
 	}
@@ -84,7 +84,7 @@ func forgetGuest(p *planner, g *assess.Guest) blocker.Reason {
 	if reason := checkAllHostsSeen(p); reason.Blocks() {
 		return reason
 	}
-	if reason := expelRemains(p, g, Requested, "you requested the deletion"); reason.Blocks() {
+	if reason := removeStaleNode(p, g, Requested, "you requested the deletion"); reason.Blocks() {
 		return reason
 	}
 	p.add(Decision{Guest: assess.AsRecorded(g), Kind: Forget, Cause: Requested, Reason: "the guest has no VM, so only the controller's record is deleted"})
@@ -105,12 +105,12 @@ func deleteDeadServers(p *planner, guests []*assess.Guest) (rest []*assess.Guest
 			rest = append(rest, g)
 		}
 	}
-	deleteInTurn(p, dead, p.Cluster.Tally())
+	deleteSequentially(p, dead, p.Cluster.Tally())
 	return rest
 }
 
-// deleteDropped deletes the guests after the repairs and joins of the plan.
-func deleteDropped(p *planner, guests []*assess.Guest) {
+// deleteDroppedGuests deletes the guests after the repairs and joins of the plan.
+func deleteDroppedGuests(p *planner, guests []*assess.Guest) {
 	t := p.Cluster.Tally()
 	for _, d := range p.deletedVoters {
 		t = t.Without(d.Departure.Member)
@@ -127,33 +127,33 @@ func deleteDropped(p *planner, guests []*assess.Guest) {
 		}
 	}
 
-	t = deleteInTurn(p, withoutNeeded(p, guests), t)
+	t = deleteSequentially(p, withoutNeededNodes(p, guests), t)
 	if n := len(p.deletedVoters); n > 0 {
 		last := p.deletedVoters[n-1]
 		warnOfTolerance(p, last.Guest, cluster.Removal{Member: last.Departure.Member, Left: t})
 	}
 }
 
-// withoutNeeded refuses to delete healthy nodes while a new node cannot join, because the new node may replace them. It
+// withoutNeededNodes refuses to delete healthy nodes while a new node cannot join, because the new node may replace them. It
 // returns the other guests.
-func withoutNeeded(p *planner, guests []*assess.Guest) []*assess.Guest {
+func withoutNeededNodes(p *planner, guests []*assess.Guest) []*assess.Guest {
 	if len(guests) == 0 {
 		return nil
 	}
-	missing := missingMembers(p)
+	missing := unjoinedNodes(p)
 	return slices.DeleteFunc(slices.Clone(guests), func(g *assess.Guest) bool {
 		if len(missing) == 0 || !g.Want.IsK3sNode() || !fact.IsYes(p.Node(g).GetReady()) || onlyShrinks(p, g) {
 			return false
 		}
 		p.block(g, Delete, blocker.Skipped(fmt.Sprintf("not deleted yet (%s), because %s cannot join the cluster", whyDeleted(p, g), blocker.JoinFirst(missing, 3))).With(
-			later("after the join, run the same command again"), remediation.Delete.To("to delete the guest now", g.Name)))
+			waitFix("after the join, run the same command again"), remediation.Delete.To("to delete the guest now", g.Name)))
 		return true
 	})
 }
 
-// missingMembers returns the new nodes of the Spec that this plan does not join, sorted. It omits one that waits for
+// unjoinedNodes returns the new nodes of the Spec that this plan does not join, sorted. It omits one that waits for
 // the address of a guest that the plan deletes.
-func missingMembers(p *planner) (names []string) {
+func unjoinedNodes(p *planner) (names []string) {
 	for _, g := range p.Spec.Unplaced {
 		if g.IsK3sNode() && !g.Standby() {
 			names = append(names, g.Name)
@@ -188,17 +188,17 @@ func whyDeleted(p *planner, g *assess.Guest) string {
 	return cmp.Or(p.Desired.Delete[g.Name], "no longer in the Spec")
 }
 
-// deleteInTurn deletes the guests one after the other. t counts etcd's voters before that, and the result afterwards.
-func deleteInTurn(p *planner, guests []*assess.Guest, t cluster.Tally) cluster.Tally {
+// deleteSequentially deletes the guests one after the other. t counts etcd's voters before that, and the result afterwards.
+func deleteSequentially(p *planner, guests []*assess.Guest, t cluster.Tally) cluster.Tally {
 	for _, g := range guests {
 		then := &planner{State: p.WithVoters(t), ledger: p.ledger, capacity: p.capacity}
-		if reason := deleteOne(then, g); reason.Blocks() {
+		if reason := deleteDroppedGuest(then, g); reason.Blocks() {
 			p.block(g, Delete, reason)
 			if l, _ := p.Leaving(g); l.Votes() && l.Dead() {
 				p.stuckVoter = g.Name
 			}
 		}
-		if d := p.last(g, func(d *Decision) bool { return d.Departure != nil && d.Departure.Votes() }); d != nil {
+		if d := p.lastDecision(g, func(d *Decision) bool { return d.Departure != nil && d.Departure.Votes() }); d != nil {
 			t = d.Departure.Left
 			p.deletedVoters = append(p.deletedVoters, d)
 		}
@@ -206,42 +206,42 @@ func deleteInTurn(p *planner, guests []*assess.Guest, t cluster.Tally) cluster.T
 	return t
 }
 
-// deleteOne deletes a dropped guest in an apply, or returns why not.
-func deleteOne(p *planner, g *assess.Guest) blocker.Reason {
+// deleteDroppedGuest deletes a dropped guest in an apply, or returns why not.
+func deleteDroppedGuest(p *planner, g *assess.Guest) blocker.Reason {
 	reason := whyDeleted(p, g)
-	stop := Decision{Guest: g, Cause: SpecChanged, Disrupts: stopsIfAny(g), Reason: "the VM must be stopped"}
-	obstacle := cmp.Or(refuseUnknownHost(g), g.Blocked, p.policy.postpones(stop))
+	stop := Decision{Guest: g, Cause: SpecChanged, Disrupts: disruptionOfDeletion(g), Reason: "the VM must be stopped"}
+	obstacle := cmp.Or(checkHostInSpec(g), g.Blocked, p.policy.checkPostponed(stop))
 	switch {
 	case g.Lost != nil:
-		obstacle = deleteLost(p, g, SpecChanged, reason)
+		obstacle = deleteLostGuest(p, g, SpecChanged, reason)
 	case obstacle.Blocks():
 	case p.stuckVoter != "" && p.HealthyVoter(g):
 		obstacle = blocker.Skipped(p.stuckVoter + " is down and must be removed first, or the cluster would tolerate fewer failures")
-	case rollBack(p, g).Blocks(): // already noted
+	case rollBackGuest(p, g).Blocks(): // already noted
 	case g.VM == nil:
 		obstacle = checkAllHostsSeen(p)
 		if !obstacle.Blocks() {
-			obstacle = expelRemains(p, g, SpecChanged, reason)
+			obstacle = removeStaleNode(p, g, SpecChanged, reason)
 		}
 	default:
 		_, obstacle = deleteWithVM(p, g, SpecChanged, reason)
 		if !obstacle.Blocks() {
-			p.confirm(g.Name)
+			p.requireConfirmation(g.Name)
 		}
 	}
 	return obstacle.After("not deleted yet (" + reason + "): ")
 }
 
-func stopsIfAny(g *assess.Guest) Disruption {
+func disruptionOfDeletion(g *assess.Guest) Disruption {
 	if g.VM == nil {
 		return NoDisruption
 	}
 	return StopsVM
 }
 
-// refuseLastServer refuses to delete a node while the Spec has no server for its cluster. No agent probes a dropped
+// checkSpecHasServer refuses to delete a node while the Spec has no server for its cluster. No agent probes a dropped
 // guest, so the cluster could not even be asked.
-func refuseLastServer(p *planner, g *assess.Guest) blocker.Reason {
+func checkSpecHasServer(p *planner, g *assess.Guest) blocker.Reason {
 	joined := func(g *assess.Guest) bool { return g.Record.Joined }
 	switch {
 	case !g.HoldsCluster() || g.Stated != nil || p.JoinsExisting():

@@ -37,7 +37,7 @@ func checkDestruction(p *planner, g *assess.Guest, what purpose, named bool) (cl
 	var limit blocker.Reason
 	now := what == forRecreation || what == forDeletion
 	if now {
-		limit = safetyLimit(p, g, named)
+		limit = checkSafetyLimit(p, g, named)
 		f.Add(p.CheckDeclared(g)) // also for a stopped guest, whose Node would stay behind
 	}
 	if now || what == forRestore {
@@ -62,9 +62,9 @@ func checkDestruction(p *planner, g *assess.Guest, what purpose, named bool) (cl
 		rejoinsAsServer := what == forRecreation && next.IsServer() && next.IsK3sNode()
 		l = checkDeparture(p, g, rejoinsAsServer, &f)
 		if what == forDeletion && l.Votes() {
-			f.Add(refuseOldToken(p, g))
+			f.Add(checkTokenRotation(p, g))
 		}
-		if byApplyInPlace := p.Desired.Operation == nil && g.Target == nil; what == forRecreation && byApplyInPlace && oneOfTwo(p, g) {
+		if byApplyInPlace := p.Desired.Operation == nil && g.Target == nil; what == forRecreation && byApplyInPlace && isOneOfTwoServers(p, g) {
 			f.Refuse("with only two servers, a server is recreated only on explicit request").Offer(remediation.Recreate.To("to recreate it", g.Name))
 		}
 	}
@@ -91,10 +91,10 @@ func checkComeback(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	}
 }
 
-// safetyLimit refuses any destruction while more than a third of the guests are unhealthy, or more than a third of
+// checkSafetyLimit refuses any destruction while more than a third of the guests are unhealthy, or more than a third of
 // the hosts are unreachable. One of each is always allowed, and a guest that a person named does not count. Nor do the
 // other named guests, if neither it nor they have ever been healthy.
-func safetyLimit(p *planner, g *assess.Guest, named bool) blocker.Reason {
+func checkSafetyLimit(p *planner, g *assess.Guest, named bool) blocker.Reason {
 	const shown = 6
 	t := p.Failures
 	unhealthy := t.Unhealthy
@@ -107,7 +107,7 @@ func safetyLimit(p *planner, g *assess.Guest, named bool) blocker.Reason {
 
 	if most := max(1, t.Guests/3); len(unhealthy) > most {
 		return blocker.Refused(fmt.Sprintf("no VM is deleted or recreated while %d of %d guests are unhealthy: %s (safety limit: %d)",
-			len(unhealthy), t.Guests, blocker.JoinFirst(unhealthy, shown), most)).With(pastSafetyLimit(p, g)...)
+			len(unhealthy), t.Guests, blocker.JoinFirst(unhealthy, shown), most)).With(safetyLimitFixes(p, g)...)
 	}
 	if most := max(1, t.Hosts/3); len(t.Silent) > most {
 		return blocker.Refused(fmt.Sprintf("no VM is deleted or recreated while %d of %d hosts are unreachable: %s (safety limit: %d)", len(t.Silent), t.Hosts, blocker.JoinFirst(t.Silent, shown), most))
@@ -118,9 +118,9 @@ func safetyLimit(p *planner, g *assess.Guest, named bool) blocker.Reason {
 // hasNeverWorked reports whether the record proves that a guest's VM was never healthy. A lost or old record proves nothing.
 func hasNeverWorked(g *assess.Guest) bool { return g.SettingsKnown() && !g.WasHealthy() }
 
-// pastSafetyLimit says how a person can still have an unhealthy guest recreated. A guest that is named, or stopped with
+// safetyLimitFixes says how a person can still have an unhealthy guest recreated. A guest that is named, or stopped with
 // hlctl, does not count. Servers that still vote stay on, so there is no such advice while their votes are unknown.
-func pastSafetyLimit(p *planner, g *assess.Guest) []remediation.Way {
+func safetyLimitFixes(p *planner, g *assess.Guest) []remediation.Way {
 	const mostNames = 30 // in one command
 	const unrelated = "if the failures are unrelated"
 
@@ -180,8 +180,8 @@ func checkContents(p *planner, g *assess.Guest, named bool, f *blocker.Reasons) 
 	if g.Host.Obs.GetUptimeSeconds() == 0 {
 		f.Unknown("the uptime of %s is unknown, so its guests may still be booting", g.Host.Name)
 	}
-	for _, what := range alsoDestroyed(g) {
-		f.Refuse("%s", what).Offer(destroying(asked(p), "to destroy the VM anyway", g.Name))
+	for _, what := range additionalLosses(g) {
+		f.Refuse("%s", what).Offer(withDestroyFlags(requestedCommand(p), "to destroy the VM anyway", g.Name))
 	}
 }
 
@@ -191,8 +191,8 @@ func checkNewVM(p *planner, old *assess.Guest, f *blocker.Reasons) {
 	if len(p.Fleet.Unseen) > 0 {
 		f.Unknown("not recreated, because VMs may exist on hosts that cannot be checked: %s", blocker.FewReasons(p.Fleet.Unseen, 3))
 	}
-	f.Add(nameTaken(p, g))
-	f.Add(missingDisks(g))
+	f.Add(checkNameFree(p, g))
+	f.Add(checkOldDisksFound(g))
 	f.Add(checkRetainedElsewhere(old, g.Disks().Wanted()))
 	checkImageNames(p, g, f)
 	checkNewAddresses(p, g, f)
@@ -202,10 +202,10 @@ func checkNewVM(p *planner, old *assess.Guest, f *blocker.Reasons) {
 	p.capacity.CheckRecreation(g, f)
 }
 
-// refuseOnlyCopy returns why a VM that a person wants destroyed may hold the only copy of the cluster's data: it is
+// checkNotOnlyCopy returns why a VM that a person wants destroyed may hold the only copy of the cluster's data: it is
 // a server and no cluster is known, or its role is unknown because the cluster does not answer. Nor is an agent
 // destroyed while its cluster may only be out of sight, because it would not be drained.
-func refuseOnlyCopy(p *planner, g *assess.Guest) blocker.Reason {
+func checkNotOnlyCopy(p *planner, g *assess.Guest) blocker.Reason {
 	if p.Spec.K3s == nil || g.VM == nil || g.NeverBooted() || g.Record.Recreating {
 		return blocker.Reason{}
 	}
@@ -229,18 +229,18 @@ func checkHiddenCluster(p *planner) blocker.Reason {
 	}
 	for _, s := range p.Servers {
 		if data := s.Look.GetK3S().GetServerData(); s.MayHaveBooted() && !s.Record.GivenUp && !fact.IsNo(data) {
-			return blocker.Skipped(fmt.Sprintf("%sserver %s cannot be checked%s", unknown, s.Name, blocker.Because(data))).With(later("when that server responds, run the same command again"))
+			return blocker.Skipped(fmt.Sprintf("%sserver %s cannot be checked%s", unknown, s.Name, blocker.Because(data))).With(waitFix("when that server responds, run the same command again"))
 		}
 	}
 	return blocker.Reason{}
 }
 
-// destruction decides what happens to the disks of a VM that is destroyed. The system disk of a guest that moves is
+// decideDestruction decides what happens to the disks of a VM that is destroyed. The system disk of a guest that moves is
 // not retained, because such a guest has nothing to lose.
-func destruction(p *planner, g *assess.Guest, what purpose) *Destruction {
+func decideDestruction(p *planner, g *assess.Guest, what purpose) *Destruction {
 	d := &Destruction{Holder: p.capacity.VMIDs.Holder(g)}
 	if what != forRecreation || g.Target == nil {
-		d.Kept, d.RollbackDiskVMUUID = keepSystemDisk(p, g, what)
+		d.Kept, d.RollbackDiskVMUUID = retainSystemDisk(p, g, what)
 	}
 	d.Loss = listLoss(p, g, what, d.Kept)
 	return d
@@ -249,7 +249,7 @@ func destruction(p *planner, g *assess.Guest, what purpose) *Destruction {
 // deleteVM adds the destruction of a guest that this plan does not create again.
 func deleteVM(p *planner, g *assess.Guest, l cluster.Removal, cause Cause, reason string) {
 	p.add(Decision{Guest: g, Kind: Delete, Cause: cause, Disrupts: StopsVM, Reason: reason, Details: Details{
-		Destruction: destruction(p, g, forDeletion), Departure: departure(p, g, l, "the node is permanently removed from the cluster"),
+		Destruction: decideDestruction(p, g, forDeletion), Departure: decideDeparture(p, g, l, "the node is permanently removed from the cluster"),
 	}})
 }
 
@@ -257,7 +257,7 @@ func deleteVM(p *planner, g *assess.Guest, l cluster.Removal, cause Cause, reaso
 // person's data, it warns of that and has the guest confirmed by name. kept is the system disk, if that disk is retained.
 func listLoss(p *planner, g *assess.Guest, what purpose, kept *homelabv1.KeptDisk) *homelabv1.Loss {
 	l := loss.Of(g.VM, append(g.Disks().Outgoing(), kept.GetSlot())...)
-	lost := alsoDestroyed(g)
+	lost := additionalLosses(g)
 	warn := func(text string) { p.note(g, blocker.Warning(text)) }
 
 	switch claims, known := claimsOnDisk(p, g, diskslot.System); {
@@ -293,7 +293,7 @@ func listLoss(p *planner, g *assess.Guest, what purpose, kept *homelabv1.KeptDis
 	}
 
 	if len(lost) > 0 && !p.Desired.Operation.Is(assess.OpDestroy) { // hlctl destroy asks for the Spec's name instead
-		p.confirm(g.Name)
+		p.requireConfirmation(g.Name)
 	}
 	for _, v := range g.VM.GetVolumes() {
 		if parse.Foreign(v.GetVolid(), g.VM.GetVmid()) {
@@ -321,8 +321,8 @@ func claimsOnDisk(p *planner, g *assess.Guest, slot string) (claims []string, kn
 	return p.ClaimsOn(g, slot)
 }
 
-// alsoDestroyed describes what would be lost with the VM beside its system disk. Such a VM is destroyed only by name.
-func alsoDestroyed(g *assess.Guest) []string {
+// additionalLosses describes what would be lost with the VM beside its system disk. Such a VM is destroyed only by name.
+func additionalLosses(g *assess.Guest) []string {
 	var all []string
 	if s := g.VM.GetSnapshots(); len(s) > 0 {
 		all = append(all, "the VM has snapshots ("+strings.Join(s, ", ")+")")
@@ -340,8 +340,8 @@ func foreignText(v *homelabv1.Volume) string {
 	return fmt.Sprintf("volume %s (%s) belongs to VMID %d", v.GetVolid(), v.GetSlot(), parse.Owner(v.GetVolid()))
 }
 
-// besideSystemDisk describes what a template, or a VM that keeps an old system disk, holds beside that disk.
+// describeExtraDisks describes what a template, or a VM that keeps an old system disk, holds beside that disk.
 // Somebody else put it there, so the VM is not destroyed.
-func besideSystemDisk(vm *homelabv1.VirtualMachine) string {
+func describeExtraDisks(vm *homelabv1.VirtualMachine) string {
 	return strings.Join(loss.Lines(loss.Of(vm, diskslot.System)), ", ")
 }

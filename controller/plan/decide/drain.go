@@ -24,7 +24,7 @@ func drainHost(p *planner, op assess.Operation) {
 	}
 
 	stop := runningOn(p, h)
-	if len(stop) == 0 && slices.ContainsFunc(p.guests, func(g *assess.Guest) bool { return g.Host == h && p.leftAlone(g) }) {
+	if len(stop) == 0 && slices.ContainsFunc(p.guests, func(g *assess.Guest) bool { return g.Host == h && p.isBlocked(g) }) {
 		return // all its guests would keep running, so the host is not recorded as drained
 	}
 
@@ -33,7 +33,7 @@ func drainHost(p *planner, op assess.Operation) {
 		stop, move = findOtherHosts(p, stop)
 	}
 
-	if reason := refusePendingAddresses(p, stop); reason.Blocks() {
+	if reason := checkPendingAddresses(p, stop); reason.Blocks() {
 		p.noteHost(h.Name, reason)
 		return
 	}
@@ -52,10 +52,10 @@ func drainHost(p *planner, op assess.Operation) {
 
 	for _, g := range move {
 		warnOfSharedHost(p, g)
-		migrate(p, g, HostDrained, h.Name+" is being drained", restartNeed{})
+		migrateGuest(p, g, HostDrained, h.Name+" is being drained", restartNeed{})
 	}
 	stopWithHost(p, h, stop, h.Name+" is being drained", outage.pausesCluster())
-	if p.idle() && len(stop) == 0 {
+	if p.isIdle() && len(stop) == 0 {
 		p.noteHost(h.Name, blocker.Unchanged("no guest is running on this host"))
 	}
 }
@@ -65,7 +65,7 @@ func stopWithHost(p *planner, h *inventory.Host, stop []*assess.Guest, reason st
 	stopped := slices.Clone(p.Desired.Drained[h.Name].Guests)
 	services := p.ServicesOf(h)
 	for _, g := range stop {
-		if server := drainVia(p, g); server != nil {
+		if server := serverForDrain(p, g); server != nil {
 			p.add(Decision{Guest: g, Kind: Drain, Cause: HostDrained, Details: Details{Via: server, PausesCluster: pauses}})
 		}
 		stopped = append(stopped, g.Name)
@@ -124,11 +124,11 @@ func runningOn(p *planner, h *inventory.Host) []*assess.Guest {
 // findOtherHosts gives each guest another host. Guests without one stay.
 func findOtherHosts(p *planner, guests []*assess.Guest) (stay, move []*assess.Guest) {
 	for _, g := range guests {
-		if protectionOf(p, g).Blocks() {
+		if checkProtection(p, g).Blocks() {
 			stay = append(stay, g)
 			continue
 		}
-		if s := storageFrom(p, g); s != "" {
+		if s := locallyServedStorage(p, g); s != "" {
 			p.note(g, blocker.Info("stopped instead of migrated, because storage "+s+" goes down with "+g.Host.Name))
 			stay = append(stay, g)
 			continue
@@ -231,8 +231,8 @@ func namesOf(guests []*assess.Guest) (names []string) {
 
 // A guest that we must not stop does not keep its host up. Its Node is drained, and Proxmox stops or moves its VM.
 
-// protectionOf returns why a guest's VM is neither started nor stopped.
-func protectionOf(p *planner, g *assess.Guest) blocker.Reason {
+// checkProtection returns why a guest's VM is neither started nor stopped.
+func checkProtection(p *planner, g *assess.Guest) blocker.Reason {
 	if g.VM == nil {
 		return blocker.Reason{}
 	}
@@ -246,7 +246,7 @@ func checkStopWithHost(g *assess.Guest) blocker.Reason {
 
 // whyLeftToProxmox says why a guest is not stopped before its host goes down, or returns "".
 func whyLeftToProxmox(p *planner, g *assess.Guest, services []assess.Service) string {
-	if reason := protectionOf(p, g); reason.Blocks() {
+	if reason := checkProtection(p, g); reason.Blocks() {
 		return reason.Headline()
 	}
 	for _, s := range services {
@@ -274,7 +274,7 @@ func noteLeftToProxmox(p *planner, g *assess.Guest, why string) {
 
 // staysOff reports whether neither Proxmox nor a plan starts a guest after its host's boot.
 func staysOff(p *planner, g *assess.Guest) bool {
-	return protectionOf(p, g).Blocks() && !assess.StartsAtBoot(g.VM)
+	return checkProtection(p, g).Blocks() && !assess.StartsAtBoot(g.VM)
 }
 
 // movedByHA returns the host to which HA has moved a guest, or "".
@@ -329,12 +329,12 @@ func describeUnmanaged(list []assess.UnmanagedGuest) (names []string) {
 func noteStillOff(p *planner, h *inventory.Host, list []assess.UnmanagedGuest) {
 	for _, b := range list {
 		if h.VMs[b.VMID].GetPower() != homelabv1.Power_POWER_RUNNING {
-			p.noteHost(h.Name, blocker.Warning(b.String()+" was running before the reboot, and does not start automatically").With(toStart(h.Name, b)))
+			p.noteHost(h.Name, blocker.Warning(b.String()+" was running before the reboot, and does not start automatically").With(startCommandFix(h.Name, b)))
 		}
 	}
 }
 
-func toStart(host string, b assess.UnmanagedGuest) remediation.Way {
+func startCommandFix(host string, b assess.UnmanagedGuest) remediation.Way {
 	program := "qm"
 	if b.Container {
 		program = "pct"
@@ -342,8 +342,8 @@ func toStart(host string, b assess.UnmanagedGuest) remediation.Way {
 	return remediation.OnHost(host, "to start it", "%s start %d", program, b.VMID)
 }
 
-// toInsist returns the command that takes a host down despite something.
-func toInsist(p *planner, h *inventory.Host, purpose string, names ...string) remediation.Way {
+// overrideFix returns the command that takes a host down despite something.
+func overrideFix(p *planner, h *inventory.Host, purpose string, names ...string) remediation.Way {
 	op := p.Desired.Operation
 	args := []string{h.Name}
 	for _, name := range slices.Concat(op.Overrides(), names) {
@@ -389,14 +389,14 @@ func undrainHost(p *planner, op assess.Operation) {
 
 	needs := needs{}
 	var returning []*assess.Guest
-	for _, g := range nasFirst(p, p.guests) {
+	for _, g := range withNASFirst(p, p.guests) {
 		switch {
 		case g.Target == h && op.Maintenance == nil:
-			needs[g.Name] = move(p, g)
+			needs[g.Name] = decideMove(p, g)
 			if needs[g.Name].recreate {
-				stay(p, g, blocker.Info("the VM cannot be migrated").With(remediation.Apply.To("to recreate it there")))
+				refuseMove(p, g, blocker.Info("the VM cannot be migrated").With(remediation.Apply.To("to recreate it there")))
 			}
-		case g.Host == h && slices.Contains(drain.Guests, g.Name) && bringBack(p, g):
+		case g.Host == h && slices.Contains(drain.Guests, g.Name) && startAfterDrain(p, g):
 			returning = append(returning, g)
 		}
 	}
@@ -414,13 +414,13 @@ func undrainHost(p *planner, op assess.Operation) {
 		}
 	}
 
-	if p.idle() {
+	if p.isIdle() {
 		p.noteHost(h.Name, blocker.Unchanged("all guests on this host are running"))
 	}
 }
 
-// bringBack starts a guest that ran before its host was drained. It reports whether the guest is on its way back.
-func bringBack(p *planner, g *assess.Guest) bool {
+// startAfterDrain starts a guest that ran before its host was drained. It reports whether the guest is on its way back.
+func startAfterDrain(p *planner, g *assess.Guest) bool {
 	switch {
 	case g.Want.Standby():
 		p.block(g, Start, blocker.Info("not started, because the Spec says state: stopped").With(remediation.Start.To("to start it", g.Name)))
@@ -428,9 +428,9 @@ func bringBack(p *planner, g *assess.Guest) bool {
 		p.note(g, g.Blocked.As(blocker.Warning).After("Proxmox HA has moved the VM: "))
 	case g.Blocked.Blocks():
 		p.block(g, Start, g.Blocked)
-	case g.Situation == assess.Stopped && protectionOf(p, g).Blocks():
-		p.note(g, blocker.Warning("not started, because "+protectionOf(p, g).Headline()).With(toStart(g.Host.Name, assess.UnmanagedGuest{VMID: g.VMID})))
-	case g.Situation == assess.StillBooting && protectionOf(p, g).Blocks():
+	case g.Situation == assess.Stopped && checkProtection(p, g).Blocks():
+		p.note(g, blocker.Warning("not started, because "+checkProtection(p, g).Headline()).With(startCommandFix(g.Host.Name, assess.UnmanagedGuest{VMID: g.VMID})))
+	case g.Situation == assess.StillBooting && checkProtection(p, g).Blocks():
 		p.note(g, blocker.Info("Proxmox has started the VM, which is still booting"))
 	case g.Situation == assess.StillBooting:
 		if d := awaitBoot(p, g); d != nil {
@@ -443,11 +443,11 @@ func bringBack(p *planner, g *assess.Guest) bool {
 	case g.Situation != assess.Stopped:
 	case len(absentNAS(p, g).missing) > 0:
 		nas := absentNAS(p, g).missing[0]
-		p.block(g, Start, blocker.Refused("not started, because "+nas.String()+" serves this guest's disks and is not running").With(toStart(g.Host.Name, nas)))
+		p.block(g, Start, blocker.Refused("not started, because "+nas.String()+" serves this guest's disks and is not running").With(startCommandFix(g.Host.Name, nas)))
 	case p.LeftWithData(g):
-		p.block(g, Start, removedFromCluster(p, g))
+		p.block(g, Start, checkStillInCluster(p, g))
 	default:
 		startIfPossible(p, g, HostDrained, "was running before "+g.Host.Name+" was drained")
 	}
-	return p.started(g)
+	return p.startsGuest(g)
 }

@@ -16,11 +16,11 @@ import (
 )
 
 // snapshotCluster takes an etcd snapshot.
-func snapshotCluster(p *planner, _ assess.Operation) { snapshot(p, "") }
+func snapshotCluster(p *planner, _ assess.Operation) { takeSnapshot(p, "") }
 
-// snapshot takes an etcd snapshot through the first healthy server, and reports whether there is one. An empty reason
+// takeSnapshot takes an etcd snapshot through the first healthy server, and reports whether there is one. An empty reason
 // names the server.
-func snapshot(p *planner, reason string) bool {
+func takeSnapshot(p *planner, reason string) bool {
 	server, obstacle := serverFor(p, nil, "no server can take a snapshot")
 	obstacle = cmp.Or(p.Cluster.CheckEtcd("a snapshot"), obstacle)
 	if obstacle.Blocks() {
@@ -42,8 +42,8 @@ func snapshotBeforeUpgrade(p *planner) *assess.Guest {
 	return server
 }
 
-// defragment takes a snapshot, shrinks the database of one server after another, and ends the alarm NOSPACE.
-func defragment(p *planner, _ assess.Operation) {
+// defragmentEtcd takes a snapshot, shrinks the database of one server after another, and ends the alarm NOSPACE.
+func defragmentEtcd(p *planner, _ assess.Operation) {
 	if obstacle := cmp.Or(p.Cluster.CheckEtcd("a defragmentation"), checkDefragmentation(p)); obstacle.Blocks() {
 		p.noteFleet(obstacle)
 		return
@@ -59,7 +59,7 @@ func defragment(p *planner, _ assess.Operation) {
 			servers = append(servers, s)
 		}
 	}
-	if len(servers) == 0 || !snapshot(p, "of etcd, before its history is compacted") {
+	if len(servers) == 0 || !takeSnapshot(p, "of etcd, before its history is compacted") {
 		return
 	}
 
@@ -96,7 +96,7 @@ func checkDefragmentation(p *planner) blocker.Reason {
 	}
 
 	for _, s := range p.servers { // an older agent reports a full etcd member as unhealthy
-		if reason := refuseOlderAgent(s); reason.Blocks() {
+		if reason := checkAgentReportsEtcdSize(s); reason.Blocks() {
 			return reason
 		}
 	}
@@ -122,14 +122,14 @@ func noteFullEtcd(p *planner) {
 	p.noteFleet(reason)
 }
 
-// awaitWrites is joinMembers while etcd is full.
+// awaitWrites is joinNodes while etcd is full.
 func awaitWrites(p *planner, members []*assess.Guest) {
 	for _, g := range members {
 		switch {
-		case p.leftAlone(g):
+		case p.isBlocked(g):
 		case !g.Record.Joined:
 			p.block(g, Join, p.Cluster.MayWrite().After("cannot join: "))
-		case p.acts(g):
+		case p.actsOn(g):
 		case g.Condition.Health == assess.Unhealthy:
 			p.block(g, Join, blocker.Skipped(g.Condition.Text(p.Now)))
 		default:
@@ -153,7 +153,7 @@ func raiseQuota(p *planner) {
 	var restarts []Decision
 	for _, s := range p.servers {
 		changes := p.Drift(s).K3s()
-		if upToDate := len(changes) == 0 && !s.Record.Updating; upToDate || !p.policy.shows(s.Name) || p.started(s) {
+		if upToDate := len(changes) == 0 && !s.Record.Updating; upToDate || !p.policy.showsNotesFor(s.Name) || p.startsGuest(s) {
 			continue
 		}
 		if s.ForeignK3s() {
@@ -161,7 +161,7 @@ func raiseQuota(p *planner) {
 			continue
 		}
 
-		if reason := cmp.Or(refuseOlderAgent(s), refuseOtherChanges(changes)); reason.Blocks() {
+		if reason := cmp.Or(checkAgentReportsEtcdSize(s), checkOnlyEtcdFlagsChange(changes)); reason.Blocks() {
 			p.noteFleet(reason.After("the etcd quota is not raised: "))
 			return
 		}
@@ -170,7 +170,7 @@ func raiseQuota(p *planner) {
 			continue
 		}
 
-		d := k3sRestart(s)
+		d := k3sRestartDecision(s)
 		d.Changes = changes
 		d.EtcdFull = true
 		d.Restarting = &Restarting{K3s: cmp.Or(ChangeTexts(changes), "the interrupted update of k3s")}
@@ -186,8 +186,8 @@ func raiseQuota(p *planner) {
 	}
 }
 
-// refuseOtherChanges refuses changes of k3s besides etcd's flags, because no soak could show that they work.
-func refuseOtherChanges(changes []*homelabv1.Change) blocker.Reason {
+// checkOnlyEtcdFlagsChange refuses changes of k3s besides etcd's flags, because no soak could show that they work.
+func checkOnlyEtcdFlagsChange(changes []*homelabv1.Change) blocker.Reason {
 	others := slices.DeleteFunc(slices.Clone(changes), func(c *homelabv1.Change) bool { return setting.Parse(c).IsOption(setting.K3sConfig, k3s.EtcdArg) })
 	if len(others) == 0 {
 		return blocker.Reason{}
@@ -195,8 +195,8 @@ func refuseOtherChanges(changes []*homelabv1.Change) blocker.Reason {
 	return blocker.Refused("other k3s settings cannot change at the same time: " + ChangeTexts(others)).With(remediation.Edit("k3s", "", "revert those settings in the Spec for now").Then(remediation.Apply))
 }
 
-// refuseOlderAgent refuses a server whose agent reaches etcd, but does not know its size.
-func refuseOlderAgent(s *assess.Guest) blocker.Reason {
+// checkAgentReportsEtcdSize refuses a server whose agent reaches etcd, but does not know its size.
+func checkAgentReportsEtcdSize(s *assess.Guest) blocker.Reason {
 	if v := s.Look.GetK3S().GetEtcd(); fact.IsYes(v.GetKnown()) && v.GetSpace() == nil {
 		return blocker.Refused(fmt.Sprintf("the host agent on %s does not report the size of etcd, so it is probably too old", s.Host.Name)).With(assess.UpgradeAgent(s.Host.Name))
 	}

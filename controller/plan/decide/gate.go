@@ -13,7 +13,7 @@ import (
 
 // No guest that works is interrupted until the verify commands have succeeded: those of each guest that was interrupted before
 // it, also by an earlier run, and those of the cluster. A repair does not wait, because the commands may fail for that very
-// guest. Package rollout puts the checks between the updates. If a check cannot run, checkGate leaves those updates for a later plan.
+// guest. Package rollout puts the checks between the updates. If a check cannot run, checkMayInterrupt leaves those updates for a later plan.
 
 // Gate describes what must pass before a guest that works is interrupted, or a host is changed.
 type Gate struct {
@@ -32,7 +32,7 @@ const (
 	Broken                 // it is unhealthy, and may keep a workload down or make k3s.verify fail
 )
 
-func doubtOf(p *planner, g *assess.Guest) FailureRisk {
+func failureRiskOf(p *planner, g *assess.Guest) FailureRisk {
 	switch {
 	case g.Condition.Health == assess.Unhealthy && g.Want.IsK3sNode():
 		return Broken
@@ -49,24 +49,24 @@ func isUnverified(p *planner, g *assess.Guest) bool {
 	return g.Record.AwaitsVerify(g.Want) || (g.Record.ClusterUnverified && verifiesCluster(p, g))
 }
 
-// doubtfulFirst returns the guests in the order in which they are updated.
-func doubtfulFirst(p *planner, guests []*assess.Guest) []*assess.Guest {
+// inFailureRiskOrder returns the guests in the order in which they are updated.
+func inFailureRiskOrder(p *planner, guests []*assess.Guest) []*assess.Guest {
 	sorted := slices.Clone(guests)
-	slices.SortStableFunc(sorted, func(a, b *assess.Guest) int { return cmp.Compare(doubtOf(p, b), doubtOf(p, a)) })
+	slices.SortStableFunc(sorted, func(a, b *assess.Guest) int { return cmp.Compare(failureRiskOf(p, b), failureRiskOf(p, a)) })
 	return sorted
 }
 
-// gateTurns gives the interruptions of a plan their health checks, and adds the verifications that those checks wait for.
-func gateTurns(p *planner) {
+// addHealthChecks gives the interruptions of a plan their health checks, and adds the verifications that those checks wait for.
+func addHealthChecks(p *planner) {
 	gated := false
 	for _, d := range p.result.Decisions {
 		if d.Blocked.Blocks() {
 			continue
 		}
 		if d.TakesTurn() {
-			d.Doubt = doubtOf(p, d.Guest)
+			d.Doubt = failureRiskOf(p, d.Guest)
 		}
-		if !needsGate(p, d, gated) {
+		if !needsHealthCheck(p, d, gated) {
 			continue
 		}
 
@@ -77,8 +77,8 @@ func gateTurns(p *planner) {
 		}
 
 		if g := d.Outcome(); d.TakesTurn() && !g.Want.Standby() {
-			if len(g.Want.Verify) > 0 && !p.blockedAt(g, Boot).Blocks() {
-				verify(p, g, d.Cause)
+			if len(g.Want.Verify) > 0 && !p.blockReason(g, Boot).Blocks() {
+				verifyGuest(p, g, d.Cause)
 			}
 			verifyCluster(p, g, d.Cause)
 		}
@@ -89,9 +89,9 @@ func gateTurns(p *planner) {
 	}
 }
 
-// needsGate reports whether a decision waits for the checks. A person's drain does only after a move, whose checks need the servers
+// needsHealthCheck reports whether a decision waits for the checks. A person's drain does only after a move, whose checks need the servers
 // that it stops.
-func needsGate(p *planner, d *Decision, afterGate bool) bool {
+func needsHealthCheck(p *planner, d *Decision, afterGate bool) bool {
 	switch {
 	case d.Kind == HostInstall, d.Kind == Reboot:
 		return true
@@ -105,8 +105,8 @@ func needsGate(p *planner, d *Decision, afterGate bool) bool {
 	return health == assess.Healthy || (mayWork && d.Cause == SpecChanged)
 }
 
-// checkGate returns why a guest that works must not be interrupted in this plan, whatever its checks would find.
-func checkGate(p *planner, g *assess.Guest) blocker.Reason {
+// checkMayInterrupt returns why a guest that works must not be interrupted in this plan, whatever its checks would find.
+func checkMayInterrupt(p *planner, g *assess.Guest) blocker.Reason {
 	health := g.Condition.Health
 	named := p.Desired.Operation.Is(assess.OpRestart, assess.OpRecreate)
 	mayWork := health == assess.Healthy || (health == assess.Unknown && !named)
@@ -123,15 +123,15 @@ func checkGate(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// blockedGate is a guest whose checks are due, and cannot run in this plan.
-type blockedGate struct {
+// blockedHealthCheck is a guest whose checks are due, and cannot run in this plan.
+type blockedHealthCheck struct {
 	guest string
 	why   blocker.Reason
 }
 
 // awaitOthers returns why the health checks between nodes cannot pass because of another guest than the named one.
 func awaitOthers(p *planner, guest string) blocker.Reason {
-	for _, h := range p.blockedGates() {
+	for _, h := range p.blockedHealthChecks() {
 		if h.guest != guest {
 			return h.why
 		}
@@ -139,10 +139,10 @@ func awaitOthers(p *planner, guest string) blocker.Reason {
 	return blocker.Reason{}
 }
 
-func findBlockedGates(p *planner) (all []blockedGate) {
+func findBlockedHealthChecks(p *planner) (all []blockedHealthCheck) {
 	for _, g := range p.Guests {
 		if reason := checkVerifiable(p, g); reason.Blocks() {
-			all = append(all, blockedGate{g.Name, reason.As(blocker.Skipped)})
+			all = append(all, blockedHealthCheck{g.Name, reason.As(blocker.Skipped)})
 		}
 	}
 	return all
@@ -186,7 +186,7 @@ func checkVerifiable(p *planner, g *assess.Guest) blocker.Reason {
 func verifyGuests(p *planner) {
 	for _, g := range p.guests {
 		if needsVerify(p, g) {
-			verify(p, g, Interrupted)
+			verifyGuest(p, g, Interrupted)
 		}
 	}
 	verifyLeftovers(p)
@@ -195,13 +195,13 @@ func verifyGuests(p *planner) {
 // verifyLeftovers runs the commands again that failed in an earlier run, or that it did not reach.
 func verifyLeftovers(p *planner) {
 	for _, g := range p.guests {
-		if g.Condition.Health != assess.Healthy || p.policy.heal || !p.policy.shows(g.Name) {
+		if g.Condition.Health != assess.Healthy || p.policy.heal || !p.policy.showsNotesFor(g.Name) {
 			continue
 		}
 
 		if g.Record.AwaitsVerify(g.Want) {
 			if reason := checkChangeable(p, g); !reason.Blocks() {
-				verify(p, g, Interrupted)
+				verifyGuest(p, g, Interrupted)
 			} else if g.Record.FailedVerify(g.Want) {
 				p.note(g, reason.After("the verify commands failed and cannot be retried: "))
 			}
@@ -215,16 +215,16 @@ func verifyLeftovers(p *planner) {
 // needsVerify reports whether the verify commands are due: after any work on a running guest, and again after
 // they failed.
 func needsVerify(p *planner, g *assess.Guest) bool {
-	if len(g.Want.Verify) == 0 || g.Want.Standby() || p.leftAlone(g) || p.has(g, TakeBack) {
+	if len(g.Want.Verify) == 0 || g.Want.Standby() || p.isBlocked(g) || p.has(g, TakeBack) {
 		return false
 	}
-	if p.acts(g) {
+	if p.actsOn(g) {
 		return p.boots(g) || g.Situation == assess.Booted
 	}
 	return g.Situation == assess.Booted && g.Record.Unverified && !checkChangeable(p, g).Blocks()
 }
 
-func verify(p *planner, g *assess.Guest, cause Cause) {
+func verifyGuest(p *planner, g *assess.Guest, cause Cause) {
 	if !p.has(g, Verify) {
 		p.add(Decision{Guest: g, Kind: Verify, Cause: cause})
 	}
@@ -268,12 +268,12 @@ func findVerifier(p *planner, g *assess.Guest) *assess.Guest {
 // A guest must stay healthy for timeouts.soak before the next one is interrupted. Package rollout sees to that
 // within a plan. The rules here extend it to guests that an earlier run has only just brought back.
 
-// stillSoaking returns a guest that an earlier run recreated and whose soak time is not over, or nil.
-func stillSoaking(p *planner, needs needs) *assess.Guest {
+// soakingGuest returns a guest that an earlier run recreated and whose soak time is not over, or nil.
+func soakingGuest(p *planner, needs needs) *assess.Guest {
 	for _, g := range p.guests {
 		r := g.Record
 		soaks := r.Generation > 1 && !r.ReadyAt.IsZero() && r.ReadyAt.Add(g.Want.Timeouts.Soak).After(p.Now)
-		if soaks && g.Host != nil && !needs[g.Name].recreate && !p.acts(g) {
+		if soaks && g.Host != nil && !needs[g.Name].recreate && !p.actsOn(g) {
 			return g
 		}
 	}

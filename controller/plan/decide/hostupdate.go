@@ -16,14 +16,14 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// takeHostTurn installs a host's updates. If the host reboots, it also installs those of its guests, so that they boot only
+// updateHost installs a host's updates. If the host reboots, it also installs those of its guests, so that they boot only
 // once, and stops them. It does all of that, or nothing.
-func takeHostTurn(p *planner, op assess.Operation) {
+func updateHost(p *planner, op assess.Operation) {
 	h := p.Fleet.Hosts[op.Host]
 	reboot := op.Reboot()
 	installs := slices.Contains(op.Maintenance.Hosts, h.Name)
 	pk := p.Desired.Inspection.Hosts[h.Name].GetPackages()
-	if reboot != nil && hasRebooted(p, h, reboot) && !resumeTurn(p, h, op) {
+	if reboot != nil && hasRebooted(p, h, reboot) && !resumeHostUpdate(p, h, op) {
 		return
 	}
 
@@ -43,7 +43,7 @@ func takeHostTurn(p *planner, op assess.Operation) {
 		return
 	}
 
-	if reason := lacksRepository(h.Name, pk); reason.Blocks() {
+	if reason := repositoryWarning(h.Name, pk); reason.Blocks() {
 		p.noteHost(h.Name, reason)
 	}
 	if installs && assess.HasUpdates(pk) {
@@ -53,7 +53,7 @@ func takeHostTurn(p *planner, op assess.Operation) {
 		return
 	}
 
-	installIn(p, inUpdateOrder(p, op), op, false)
+	installUpdates(p, inUpdateOrder(p, op), op, false)
 	if reboot.InstallsOnly {
 		p.result.Drain = &homelabv1.HostDrain{Host: h.Name, Guests: namesOf(stop)}
 		return
@@ -81,9 +81,9 @@ func hasRebooted(p *planner, h *inventory.Host, r *assess.Reboot) bool {
 	return boot != r.BootID && boot != p.Desired.Maintenance[records.HostMachine(h.Name)].BootID
 }
 
-// resumeTurn decides what is left of the update of a host that has booted, which a power cut may have caused. It reports whether the whole
+// resumeHostUpdate decides what is left of the update of a host that has booted, which a power cut may have caused. It reports whether the whole
 // update must be repeated. An update that has sent its reboot is never repeated.
-func resumeTurn(p *planner, h *inventory.Host, op assess.Operation) (repeats bool) {
+func resumeHostUpdate(p *planner, h *inventory.Host, op assess.Operation) (repeats bool) {
 	pk := p.Desired.Inspection.Hosts[h.Name].GetPackages()
 	hostLacks := slices.Contains(op.Maintenance.Hosts, h.Name) && (!assess.HasAllUpdates(pk) || assess.WhyAnotherKernel(pk) != "")
 	guests := slices.DeleteFunc(inUpdateOrder(p, op), func(g *assess.Guest) bool { return assess.HasAllUpdates(p.Packages(g)) })
@@ -94,12 +94,12 @@ func resumeTurn(p *planner, h *inventory.Host, op assess.Operation) (repeats boo
 	case sent, !hostLacks && len(guests) == 0:
 		p.noteHost(h.Name, blocker.Unchanged("the host has rebooted"))
 	case starting >= 0:
-		p.noteHost(h.Name, blocker.Skipped("the host rebooted before its update was finished, and "+p.guests[starting].Name+" is still starting").With(later("try again afterwards")))
+		p.noteHost(h.Name, blocker.Skipped("the host rebooted before its update was finished, and "+p.guests[starting].Name+" is still starting").With(waitFix("try again afterwards")))
 	case hostLacks:
 		return true
 	default:
 		p.noteHost(h.Name, blocker.Unchanged("the host has rebooted"))
-		installIn(p, guests, op, true)
+		installUpdates(p, guests, op, true)
 	}
 	return false
 }
@@ -139,7 +139,7 @@ func checkHostMaintenance(p *planner, h *inventory.Host) blocker.Reason {
 	case h.Obs.GetBootId() == "":
 		return blocker.Refused("the host agent is too old for updates and reboots").With(remediation.UpgradeHosts.To("to upgrade it"))
 	case found == nil, reboot != nil && reboot.BootID == "":
-		return blocker.Skipped("the host agent has not reported what depends on this host").With(later("try again in a minute"))
+		return blocker.Skipped("the host agent has not reported what depends on this host").With(waitFix("try again in a minute"))
 	case len(found.GetCephServices()) > 0:
 		return blocker.Refused("the host runs Ceph (" + strings.Join(found.GetCephServices(), ", ") + "), which has its own procedure for updates and reboots").With(
 			remediation.Drain.To("follow that procedure manually; to stop the guests first", h.Name))
@@ -155,19 +155,19 @@ func checkHostReboot(p *planner, h *inventory.Host, stop []*assess.Guest) (pause
 		return false, reason
 	}
 	for _, g := range p.guests {
-		if reason := p.blockedAt(g, Stop); reason.Blocks() {
+		if reason := p.blockReason(g, Stop); reason.Blocks() {
 			return false, blocker.Skipped("not rebooted, because " + g.Name + " cannot be stopped now")
 		}
 	}
 
 	passes := found.GetPackagesLocked() || found.GetPackages().GetUnfinished()
 	if found.GetBusy() != "" && !passes {
-		return false, blocker.Skipped("cannot reboot now: " + found.GetBusy()).With(later("try again afterwards"))
+		return false, blocker.Skipped("cannot reboot now: " + found.GetBusy()).With(waitFix("try again afterwards"))
 	}
 	if reason := awaitUndrain(p, h); reason.Blocks() {
 		return false, reason
 	}
-	if reason := refusePendingAddresses(p, stop); reason.Blocks() {
+	if reason := checkPendingAddresses(p, stop); reason.Blocks() {
 		return false, reason
 	}
 
@@ -239,7 +239,7 @@ func awaitHost(p *planner, h *inventory.Host, r *assess.Reboot) blocker.Reason {
 // verifyReturned waits until all is back on a host that has rebooted, and its guests stay healthy, and pass their verify commands.
 func verifyReturned(p *planner, op assess.Operation) {
 	guests := inUpdateOrder(p, op)
-	if reason := awaitResidents(p, op.Host, guests); reason.Blocks() {
+	if reason := awaitInstances(p, op.Host, guests); reason.Blocks() {
 		p.noteHost(op.Host, reason)
 		return
 	}
@@ -253,7 +253,7 @@ func verifyReturned(p *planner, op assess.Operation) {
 			continue // the part before has said so
 		}
 		if g.VM == nil || g.Off() {
-			p.noteHost(op.Host, blocker.Refused(g.Name+" is not running after the reboot, so no other host is changed").With(toSeeWhy(g)))
+			p.noteHost(op.Host, blocker.Refused(g.Name+" is not running after the reboot, so no other host is changed").With(eventLogFix(g)))
 			continue
 		}
 		if reason := cmp.Or(g.Blocked, g.Host.Blocked, assess.LockOrTask(g.VM, assess.TasksBesidesStart(g.VM))); reason.Blocks() {
@@ -261,14 +261,14 @@ func verifyReturned(p *planner, op assess.Operation) {
 			continue
 		}
 
-		uncordon(p, g, FinishRestart)
-		if hasNoK3s := g.Want.IsK3sNode() && !g.Record.Joined; hasNoK3s || neverEntered(g) {
+		uncordonLeftover(p, g, FinishRestart)
+		if hasNoK3s := g.Want.IsK3sNode() && !g.Record.Joined; hasNoK3s || hasNeverRunCommand(g) {
 			continue
 		}
 		awaitSoak(p, g, Reboot)
 		awaitWorkloads(p, g, HostDrained)
 		if len(g.Want.Verify) > 0 {
-			verify(p, g, HostDrained)
+			verifyGuest(p, g, HostDrained)
 		}
 		if g.Want.IsK3sNode() {
 			member = g
@@ -337,11 +337,11 @@ func (a absence) String() string {
 	return ""
 }
 
-// awaitResidents returns why the update of a host that has rebooted is not over. Of its guests, only the start delays count here.
-func awaitResidents(p *planner, host string, guests []*assess.Guest) blocker.Reason {
+// awaitInstances returns why the update of a host that has rebooted is not over. Of its guests, only the start delays count here.
+func awaitInstances(p *planner, host string, guests []*assess.Guest) blocker.Reason {
 	awaited := awaitedOn(p, host)
 	for _, g := range guests {
-		if up := assess.StartDelay(g.VM); up > 0 && !g.Off() && !protectionOf(p, g).Blocks() {
+		if up := assess.StartDelay(g.VM); up > 0 && !g.Off() && !checkProtection(p, g).Blocks() {
 			awaited = append(awaited, records.Awaited{VMID: g.VMID, Name: g.Name, Up: up})
 		}
 	}
@@ -351,7 +351,7 @@ func awaitResidents(p *planner, host string, guests []*assess.Guest) blocker.Rea
 	case found.String() == "":
 		return blocker.Reason{}
 	case found.overdue:
-		return blocker.Refused("some VMs or containers are still down after the reboot, so no other host is changed: " + found.String()).With(toBringBack(p, host, found.missing[0]))
+		return blocker.Refused("some VMs or containers are still down after the reboot, so no other host is changed: " + found.String()).With(bringBackFix(p, host, found.missing[0]))
 	}
 
 	reason := blocker.Waiting(found.String() + " yet")
@@ -370,7 +370,7 @@ func awaitOtherHosts(p *planner, h *inventory.Host) blocker.Reason {
 
 		found := findAbsence(p, host, awaitedOn(p, host))
 		if len(found.missing) > 0 {
-			way := toBringBack(p, host, found.missing[0])
+			way := bringBackFix(p, host, found.missing[0])
 			if other == nil || other.Obs == nil {
 				way = remediation.Status.To("to see what " + host + " needs")
 			}
@@ -384,26 +384,26 @@ func awaitOtherHosts(p *planner, h *inventory.Host) blocker.Reason {
 			if p.Desired.Operation.Is(assess.OpDrain) {
 				return reason
 			}
-			return reason.With(toInsist(p, h, "or, to continue anyway", vmids...))
+			return reason.With(overrideFix(p, h, "or, to continue anyway", vmids...))
 		}
 
 		if len(found.delayed) > 0 {
-			return blocker.Skipped("on " + host + ", " + found.String()).With(later("try again afterwards"))
+			return blocker.Skipped("on " + host + ", " + found.String()).With(waitFix("try again afterwards"))
 		}
 	}
 	return blocker.Reason{}
 }
 
-// toBringBack says how to start something that ran on a host, on the node that has it now.
-func toBringBack(p *planner, host string, b assess.UnmanagedGuest) remediation.Way {
+// bringBackFix says how to start something that ran on a host, on the node that has it now.
+func bringBackFix(p *planner, host string, b assess.UnmanagedGuest) remediation.Way {
 	if h := p.Fleet.Hosts[host]; h != nil {
 		for _, v := range h.Obs.GetClusterVmids() {
 			if v.GetVmid() == b.VMID && v.GetNode() != h.Obs.GetNodeName() {
-				return toStart(v.GetNode(), b)
+				return startCommandFix(v.GetNode(), b)
 			}
 		}
 	}
-	return toStart(host, b)
+	return startCommandFix(host, b)
 }
 
 // isInService reports whether any Spec still uses a host.
@@ -430,7 +430,7 @@ func whyStillBooting(p *planner, h *inventory.Host) string {
 		if g.Host != h || !slices.Contains(p.Desired.Drained[h.Name].Guests, g.Name) {
 			continue
 		}
-		if g.Situation == assess.StillBooting && protectionOf(p, g).Blocks() && g.Condition.Health == assess.Booting {
+		if g.Situation == assess.StillBooting && checkProtection(p, g).Blocks() && g.Condition.Health == assess.Booting {
 			return g.Name + " is starting"
 		}
 		if g.Situation != assess.Stopped {

@@ -30,7 +30,7 @@ func provideImages(p *planner, g *assess.Guest, reason string) (c *Creation, nee
 	}
 
 	disk := p.Images.For(g, false)
-	needs = fetch(p, g.Host, p.Images.For(g, true))
+	needs = fetchImage(p, g.Host, p.Images.For(g, true))
 	c.Clone = p.capacity.CloneKind(g)
 	needs = append(needs, allowSnippets(p, g.Host)...)
 	if disk == nil {
@@ -47,7 +47,7 @@ func provideImages(p *planner, g *assess.Guest, reason string) (c *Creation, nee
 	}
 
 	if c.Clone == homelabv1.CloneKind_CLONE_KIND_IMPORT {
-		return c, append(needs, fetch(p, g.Host, disk)...)
+		return c, append(needs, fetchImage(p, g.Host, disk)...)
 	}
 	if there := p.Images.Template(g, disk.SHA256); there != nil && p.Images.TemplateIntent(g.Host.Name, disk.SHA256) == nil {
 		c.TemplateVMID = there.GetVmid()
@@ -67,8 +67,8 @@ func provideImages(p *planner, g *assess.Guest, reason string) (c *Creation, nee
 	return c, needs
 }
 
-// fetch brings an image to a host that lacks it, once for all guests there.
-func fetch(p *planner, h *inventory.Host, c *assess.ImageChoice) []*Decision {
+// fetchImage brings an image to a host that lacks it, once for all guests there.
+func fetchImage(p *planner, h *inventory.Host, c *assess.ImageChoice) []*Decision {
 	if c == nil || assess.HasImage(h, c) {
 		return nil
 	}
@@ -141,7 +141,7 @@ func buildTemplate(p *planner, g *assess.Guest, c *assess.ImageChoice) *Decision
 	d.Host = g.Host
 	d.Image = &ImageWork{ImageChoice: c, VMID: p.capacity.VMIDs.Template(g, c), UUID: there.GetUuid()}
 	if !there.GetTemplate() {
-		d.Needs = fetch(p, g.Host, c)
+		d.Needs = fetchImage(p, g.Host, c)
 	}
 	if there != nil {
 		d.Reason = "the creation of the template was interrupted"
@@ -182,7 +182,7 @@ func fetchImages(p *planner, op assess.Operation) {
 			p.noteFleet(blocker.Info("image " + name + " has a different source in the applied Spec").With(remediation.Apply.To("to make guests use the source in this file", "-f", p.File())))
 		}
 
-		hosts := hostsFor(p, name, op.Host)
+		hosts := hostsForImage(p, name, op.Host)
 		switch h := p.Fleet.Hosts[op.Host]; {
 		case len(hosts) > 0:
 		case h != nil && !h.Want.Enabled:
@@ -191,13 +191,13 @@ func fetchImages(p *planner, op assess.Operation) {
 			p.noteHost(op.Host, cannot("no guest on an enabled host uses image "+name).With(remediation.FetchImages.To("to fetch it to a specific host", name, "--host", "HOST")))
 		}
 		for _, h := range hosts {
-			fetchTo(p, h, p.Images.ForNew(name), op.Newest)
+			fetchImageToHost(p, h, p.Images.ForNew(name), op.Newest)
 		}
 	}
 }
 
-// hostsFor returns the hosts that an image is fetched to: the host named in only, or else all with a guest of that image.
-func hostsFor(p *planner, image, only string) []*inventory.Host {
+// hostsForImage returns the hosts that an image is fetched to: the host named in only, or else all with a guest of that image.
+func hostsForImage(p *planner, image, only string) []*inventory.Host {
 	var hosts []*inventory.Host
 	for _, h := range p.Fleet.Order {
 		wanted := slices.ContainsFunc(p.guests, func(g *assess.Guest) bool {
@@ -210,7 +210,7 @@ func hostsFor(p *planner, image, only string) []*inventory.Host {
 	return hosts
 }
 
-func fetchTo(p *planner, h *inventory.Host, c *assess.ImageChoice, newest bool) {
+func fetchImageToHost(p *planner, h *inventory.Host, c *assess.ImageChoice, newest bool) {
 	wanted := c
 	if newest {
 		wanted = &assess.ImageChoice{Entry: c.Entry} // copies on other hosts do not count
@@ -305,7 +305,7 @@ func prunableHosts(p *planner) (hosts []*inventory.Host) {
 	return hosts
 }
 
-func prune(p *planner, h *inventory.Host, what Pruning, reason string, first []*Decision) {
+func addPruning(p *planner, h *inventory.Host, what Pruning, reason string, first []*Decision) {
 	p.add(Decision{Kind: Prune, Cause: Requested, Reason: reason, Details: Details{Host: h, Pruning: &what, Needs: first}})
 }
 
@@ -322,7 +322,7 @@ func pruneFiles(p *planner, h *inventory.Host, needed *neededImages) {
 		}
 
 		what := Pruning{Name: c.GetName(), SHA256: c.GetSha256(), Storage: c.GetStorage(), Type: c.GetType(), SecondCopy: seen[image]}
-		prune(p, h, what, fmt.Sprintf("%s on %s: %s", human.Size(c.GetBytes()), c.GetStorage(), needed.why), onHost(h, needed.goesWith))
+		addPruning(p, h, what, fmt.Sprintf("%s on %s: %s", human.Size(c.GetBytes()), c.GetStorage(), needed.why), destructionsOnHost(h, needed.goesWith))
 		seen[image] = true
 		seen[here] = true
 	}
@@ -338,7 +338,7 @@ func pruneFiles(p *planner, h *inventory.Host, needed *neededImages) {
 		}
 
 		seen[here] = true
-		prune(p, h, Pruning{Name: part.GetName(), SHA256: part.GetSha256(), Storage: part.GetStorage(), Type: part.GetType(), Partial: true},
+		addPruning(p, h, Pruning{Name: part.GetName(), SHA256: part.GetSha256(), Storage: part.GetStorage(), Type: part.GetType(), Partial: true},
 			fmt.Sprintf("an incomplete download on %s, %s: %s", part.GetStorage(), human.Size(part.GetDoneBytes()), needed.why), nil)
 	}
 }
@@ -361,7 +361,7 @@ func pruneTemplates(p *planner, h *inventory.Host, names []string, needed *neede
 				p.noteHost(h.Name, blocker.Info(fmt.Sprintf("template %d%s is kept: %s", vm.GetVmid(), assess.InBrackets(vm.GetName()), why)))
 				continue
 			}
-			prune(p, h, Pruning{Name: imageOfTemplate(h, vm, digits), SHA256: digits, Template: &place}, needed.why, first)
+			addPruning(p, h, Pruning{Name: imageOfTemplate(h, vm, digits), SHA256: digits, Template: &place}, needed.why, first)
 		}
 	}
 }
@@ -399,8 +399,8 @@ func whyKeepTemplate(p *planner, vm *homelabv1.VirtualMachine, clones []string) 
 		return "it has linked clones: " + strings.Join(clones, ", ")
 	case !fact.IsYes(vm.GetReadable()):
 		return "its configuration cannot be read" + blocker.Because(vm.GetReadable())
-	case besideSystemDisk(vm) != "":
-		return "it also contains " + besideSystemDisk(vm)
+	case describeExtraDisks(vm) != "":
+		return "it also contains " + describeExtraDisks(vm)
 	case guard.Blocks():
 		return guard.Headline()
 	}
@@ -442,7 +442,7 @@ func (n *neededImages) add(sha256 string) {
 func imagesOfGuests(p *planner, gone map[string]bool) *neededImages {
 	n := &neededImages{digits: map[string]bool{}, names: map[string]bool{}}
 	for _, r := range p.Desired.Guests {
-		if !gone[r.Name] && !onlyRecorded(p, r) {
+		if !gone[r.Name] && !existsOnlyAsRecord(p, r) {
 			n.add(r.ImageSHA256)
 			n.add(r.CDROMSHA256)
 		}
@@ -494,8 +494,8 @@ func imagesOfGuests(p *planner, gone map[string]bool) *neededImages {
 	return n
 }
 
-// onlyRecorded reports whether a guest has left the Spec and is known to have no VM on any host.
-func onlyRecorded(p *planner, r records.Guest) bool {
+// existsOnlyAsRecord reports whether a guest has left the Spec and is known to have no VM on any host.
+func existsOnlyAsRecord(p *planner, r records.Guest) bool {
 	h := p.Fleet.Hosts[r.Host]
 	if allSeen := h != nil && p.Fleet.Shows(h) && len(p.Fleet.Unseen) == 0; !allSeen || p.Spec.Guests[r.Name] != nil {
 		return false

@@ -16,8 +16,8 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// joinMembers creates the cluster if there is none, and joins the guests that have not joined yet.
-func joinMembers(p *planner, needs needs) {
+// joinNodes creates the cluster if there is none, and joins the guests that have not joined yet.
+func joinNodes(p *planner, needs needs) {
 	members := slices.DeleteFunc(slices.Clone(p.guests), func(g *assess.Guest) bool { return !g.Want.IsK3sNode() || g.Host == nil || !g.Host.Want.Enabled })
 	if len(members) == 0 || p.Spec.K3s == nil {
 		return
@@ -29,7 +29,7 @@ func joinMembers(p *planner, needs needs) {
 	if p.Cluster.Lost != "" {
 		p.noteFleet(p.Cluster.WhyLost())
 		for _, g := range members {
-			if !p.leftAlone(g) {
+			if !p.isBlocked(g) {
 				p.block(g, Join, blocker.Skipped("waiting for the new cluster"))
 			}
 		}
@@ -50,7 +50,7 @@ func joinMembers(p *planner, needs needs) {
 		members = withSurvivorsFirst(p, members)
 		if first, reason := initCluster(p, members); first == nil {
 			for _, g := range members {
-				if !p.leftAlone(g) || p.acts(g) {
+				if !p.isBlocked(g) || p.actsOn(g) {
 					p.block(g, Join, reason)
 				}
 			}
@@ -63,17 +63,17 @@ func joinMembers(p *planner, needs needs) {
 		handledByOtherRule := p.has(g, Rename, TakeBack) || needs[g.Name].follow != "" || needs[g.Name].newK3s
 		return rejoins || p.joins(g) || handledByOtherRule
 	}))
-	noteSilentCluster(p)
+	noteUnreachableCluster(p)
 }
 
-// noteSilentCluster says what a person can do if the cluster does not respond, and the plan does nothing about it.
-func noteSilentCluster(p *planner) {
+// noteUnreachableCluster says what a person can do if the cluster does not respond, and the plan does nothing about it.
+func noteUnreachableCluster(p *planner) {
 	told := slices.ContainsFunc(p.result.Notes, func(n *homelabv1.Note) bool {
 		return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING || n.GetGuest()+n.GetHost() == ""
 	})
 	silent := p.ClusterExists && !fact.IsYes(p.Cluster.API)
 	explained := told || len(p.Fleet.Unseen) > 0 || p.Quorum.HasBlockedVoter()
-	if !silent || explained || !p.idle() {
+	if !silent || explained || !p.isIdle() {
 		return
 	}
 	if p.Spec.K3s.Existing != nil && !slices.ContainsFunc(p.servers, func(g *assess.Guest) bool { return g.VM != nil }) {
@@ -101,12 +101,12 @@ func joinAll(p *planner, guests []*assess.Guest) {
 			continue
 		}
 		if stale, ok := decideJoin(p, g); ok {
-			joins = append(joins, join(p, g, stale))
+			joins = append(joins, newJoinDecision(p, g, stale))
 		}
 	}
 
-	strayVIP := refuseStrayVIP(p)
-	stranger := strangeLearner(p, joins)
+	strayVIP := checkStrayVIP(p)
+	stranger := foreignLearner(p, joins)
 	servers := 0
 	for _, d := range joins {
 		if d.Guest.Want.IsServer() && !d.Joining.Votes {
@@ -143,9 +143,9 @@ func joinAll(p *planner, guests []*assess.Guest) {
 	}
 }
 
-// strangeLearner returns a learner in etcd that belongs to none of the joining servers, or nil. etcd allows only one
+// foreignLearner returns a learner in etcd that belongs to none of the joining servers, or nil. etcd allows only one
 // learner, so no server can join beside it.
-func strangeLearner(p *planner, joins []*Decision) *homelabv1.EtcdMember {
+func foreignLearner(p *planner, joins []*Decision) *homelabv1.EtcdMember {
 	for _, e := range p.Cluster.Members {
 		if p.ClusterExists && e.GetLearner() && !slices.ContainsFunc(joins, func(d *Decision) bool { return d.Guest.Want.IsServer() && d.Guest.Member().Owns(e) }) {
 			return e
@@ -154,8 +154,8 @@ func strangeLearner(p *planner, joins []*Decision) *homelabv1.EtcdMember {
 	return nil
 }
 
-// join returns the decision to join a guest. stale is what an earlier VM of it left in the cluster, or nil.
-func join(p *planner, g *assess.Guest, stale *cluster.Removal) *Decision {
+// newJoinDecision returns the decision to join a guest. stale is what an earlier VM of it left in the cluster, or nil.
+func newJoinDecision(p *planner, g *assess.Guest, stale *cluster.Removal) *Decision {
 	d := &Decision{Guest: g, Kind: Join, Cause: Missing, Reason: "as worker", Details: Details{Joining: &Joining{}}}
 	if g.Want.IsServer() {
 		d.Reason = "as server"
@@ -173,7 +173,7 @@ func join(p *planner, g *assess.Guest, stale *cluster.Removal) *Decision {
 	}
 
 	state, why := p.Membership(g)
-	onlyHealthUnknown := state == cluster.Unknown && membershipKnown(p, g) && p.Cluster.Node(g.Want.NodeName()) != nil
+	onlyHealthUnknown := state == cluster.Unknown && isMembershipKnown(p, g) && p.Cluster.Node(g.Want.NodeName()) != nil
 	switch {
 	case g.HasJoined(), state == cluster.Unhealthy, state == cluster.Healthy, onlyHealthUnknown:
 		d.Reason = readyAgain
@@ -205,7 +205,7 @@ func hasOldClusterData(g *assess.Guest) bool {
 // servers are missing. It reports whether it did either.
 func awaitQuorum(p *planner, g *assess.Guest) bool {
 	switch {
-	case !g.Record.Joined, p.leftAlone(g) && !p.acts(g), !g.Responds() && !p.started(g), checkStart(p, g).Blocks():
+	case !g.Record.Joined, p.isBlocked(g) && !p.actsOn(g), !g.Responds() && !p.startsGuest(g), checkStart(p, g).Blocks():
 		return false
 	case g.Want.IsServer() && g.Host.ClockOff().Blocks():
 		return false // decideJoin reports it
@@ -232,7 +232,7 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Removal, ok bool) {
 
 	if !p.ClusterExists {
 		reason := checkK3sInstall(p, g)
-		if reason.Blocks() && !p.leftAlone(g) {
+		if reason.Blocks() && !p.isBlocked(g) {
 			return refuse(reason.After("cannot join: "))
 		}
 		return nil, !reason.Blocks()
@@ -241,7 +241,7 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Removal, ok bool) {
 	remounted := (waitsForMount(g) || resumesMove(p, g)) && p.has(g, Mount)
 	repaired := p.has(g, Resume, Reset, RestartK3s) || remounted
 	switch state, why := p.Membership(g); {
-	case p.leftAlone(g) && !p.acts(g):
+	case p.isBlocked(g) && !p.actsOn(g):
 		return nil, false
 	case state == cluster.Healthy && (g.Situation == assess.Booted || g.Situation == assess.StillBooting):
 		return nil, false
@@ -253,14 +253,14 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Removal, ok bool) {
 			return refuse(reason.After("cannot join: "))
 		}
 		stale = &l
-	case repaired && state == cluster.Unhealthy, repaired && state == cluster.Unknown && g.Record.Joined && membershipKnown(p, g):
+	case repaired && state == cluster.Unhealthy, repaired && state == cluster.Unknown && g.Record.Joined && isMembershipKnown(p, g):
 		// The repair brings it back.
-	case state == cluster.Unknown && g.ReadyBy().After(p.Now) && membershipKnown(p, g):
+	case state == cluster.Unknown && g.ReadyBy().After(p.Now) && isMembershipKnown(p, g):
 		return refuse(waitUntil(p, blocker.Waiting(why), g.ReadyBy()))
 	case g.Situation == assess.Stopped:
 	case state == cluster.Unhealthy && g.Condition.Health != assess.Booting && !g.Host.JustBooted():
 		return refuse(blocker.Skipped(why).With(remediation.K3sLogs.To("to see why", g.Name), remediation.Rejoin.To("if the problem persists, rejoin it as a new node", g.Name)))
-	case state == cluster.Unknown && !(g.Host.JustBooted() && g.Record.Joined && membershipKnown(p, g)):
+	case state == cluster.Unknown && !(g.Host.JustBooted() && g.Record.Joined && isMembershipKnown(p, g)):
 		return refuse(blocker.Skipped(why))
 	}
 
@@ -268,7 +268,7 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Removal, ok bool) {
 	switch {
 	case reason.Blocks():
 	case g.HasJoined() && stale == nil: // it only comes back, with its own settings
-		reason = refuseOtherVersion(p, g)
+		reason = checkJoinVersion(p, g)
 	default:
 		reason = checkJoin(p, g)
 	}
@@ -278,8 +278,8 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Removal, ok bool) {
 	return stale, true
 }
 
-// membershipKnown reports whether the cluster can be asked about a node.
-func membershipKnown(p *planner, g *assess.Guest) bool {
+// isMembershipKnown reports whether the cluster can be asked about a node.
+func isMembershipKnown(p *planner, g *assess.Guest) bool {
 	return fact.IsYes(p.Cluster.API) && p.Cluster.Split == "" && (!g.Want.IsServer() || fact.IsYes(p.Cluster.Etcd))
 }
 
@@ -287,10 +287,10 @@ func membershipKnown(p *planner, g *assess.Guest) bool {
 // clock is too far off for etcd.
 func checkK3sInstall(p *planner, g *assess.Guest) blocker.Reason {
 	var f blocker.Reasons
-	switch why := cmp.Or(p.blockedAt(g, RollBack), g.Blocked); {
-	case p.leftAlone(g) && why.Blocks():
+	switch why := cmp.Or(p.blockReason(g, RollBack), g.Blocked); {
+	case p.isBlocked(g) && why.Blocks():
 		f.Add(why)
-	case p.leftAlone(g):
+	case p.isBlocked(g):
 		f.Add(blocker.Skipped("the guest is not running"))
 	case g.VM != nil:
 		f.Add(cmp.Or(checkChangeable(p, g), p.CheckDeclared(g)))
@@ -314,11 +314,11 @@ func joinGuest(p *planner, g *assess.Guest) blocker.Reason {
 	case !g.Want.IsK3sNode() || p.Spec.K3s == nil:
 		return blocker.Refused("the guest is not a cluster node in the Spec")
 	case !p.ClusterExists:
-		return noCluster()
+		return explainNoCluster()
 	case g.Situation != assess.Booted:
 		return blocker.Refused("the guest has not booted" + blocker.Because(g.Look.GetBooted())).With(ToWake("to start it", g))
 	case g.Uses.Why != "":
-		follow(p, g, g.Uses.Why, nil)
+		updateK3sAddresses(p, g, g.Uses.Why, nil)
 	default:
 		joinAll(p, []*assess.Guest{g})
 	}
@@ -330,10 +330,10 @@ func joinGuest(p *planner, g *assess.Guest) blocker.Reason {
 func checkJoin(p *planner, g *assess.Guest) blocker.Reason {
 	var f blocker.Reasons
 	f.Add(checkDatastore(p, g))
-	f.Add(refuseOtherVersion(p, g))
-	f.Add(refuseOtherSettings(p, g))
-	f.Add(refuseOldToken(p, g))
-	f.Add(refuseDeadStranger(p, g))
+	f.Add(checkJoinVersion(p, g))
+	f.Add(checkCriticalSettings(p, g))
+	f.Add(checkTokenRotation(p, g))
+	f.Add(checkUnmanagedVoters(p, g))
 	return f.Reason()
 }
 
@@ -348,8 +348,8 @@ func checkDatastore(p *planner, g *assess.Guest) blocker.Reason {
 	return p.Cluster.CheckDatastore()
 }
 
-// refuseDeadStranger refuses a new server while a voter that belongs to no guest is down. etcd adds no member then.
-func refuseDeadStranger(p *planner, g *assess.Guest) blocker.Reason {
+// checkUnmanagedVoters refuses a new server while a voter that belongs to no guest is down. etcd adds no member then.
+func checkUnmanagedVoters(p *planner, g *assess.Guest) blocker.Reason {
 	for _, e := range p.Cluster.Members {
 		deadVoter := e.GetName() != "" && !e.GetLearner() && fact.IsNo(e.GetHealthy())
 		removed := func(d *Decision) bool { return d.Departure.Member == e }
@@ -372,9 +372,9 @@ func checkJoinExisting(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// refuseOtherVersion refuses a join while another server runs another version of k3s, unless this plan updates that
+// checkJoinVersion refuses a join while another server runs another version of k3s, unless this plan updates that
 // server. A server may join an upgrade that has begun: the upgrade cannot go on before that server is back.
-func refuseOtherVersion(p *planner, g *assess.Guest) blocker.Reason {
+func checkJoinVersion(p *planner, g *assess.Guest) blocker.Reason {
 	if g.Want.IsServer() && upgradeHasBegun(p, g) {
 		return blocker.Reason{}
 	}
@@ -384,17 +384,17 @@ func refuseOtherVersion(p *planner, g *assess.Guest) blocker.Reason {
 			continue
 		}
 		other := p.GuestOfNode(n.GetName())
-		if follows := other != nil && (other.Name == g.Name || p.updatesK3s(other)); follows || foreignPatch(p, n) {
+		if follows := other != nil && (other.Name == g.Name || p.updatesK3s(other)); follows || differsOnlyInPatch(p, n) {
 			continue
 		}
 		reason := blocker.Refused(fmt.Sprintf("server %s runs k3s %s, but the Spec says %s; a node must join with the cluster's version", n.GetName(), n.GetVersion(), p.Spec.K3s.Version))
-		return reason.With(waysToVersion(p, g, n.GetVersion())...)
+		return reason.With(versionMismatchFixes(p, g, n.GetVersion())...)
 	}
 	return blocker.Reason{}
 }
 
-// waysToVersion returns the fixes for a join that is refused while a server still runs another version of k3s.
-func waysToVersion(p *planner, g *assess.Guest, has string) []remediation.Way {
+// versionMismatchFixes returns the fixes for a join that is refused while a server still runs another version of k3s.
+func versionMismatchFixes(p *planner, g *assess.Guest, has string) []remediation.Way {
 	upgrade := remediation.Apply.To("to upgrade the cluster first")
 	fails := p.Node(g) != nil && g.Condition.Health != assess.Healthy
 	switch begun := upgradeHasBegun(p, g); {
@@ -408,9 +408,9 @@ func waysToVersion(p *planner, g *assess.Guest, has string) []remediation.Way {
 	return []remediation.Way{upgrade, p.Set("if the version is wrong, ", "k3s.version", has)}
 }
 
-// foreignPatch reports whether a server of k3s.existing differs from the Spec only in its patch release. Kubernetes
+// differsOnlyInPatch reports whether a server of k3s.existing differs from the Spec only in its patch release. Kubernetes
 // allows that, and no apply could end it.
-func foreignPatch(p *planner, n *homelabv1.Node) bool {
+func differsOnlyInPatch(p *planner, n *homelabv1.Node) bool {
 	want, err1 := k3s.ParseVersion(p.Spec.K3s.Version)
 	have, err2 := k3s.ParseVersion(n.GetVersion())
 	foreign := p.JoinsExisting() && p.GuestOfNode(n.GetName()) == nil
@@ -432,9 +432,9 @@ func upgradeHasBegun(p *planner, g *assess.Guest) bool {
 	return begun
 }
 
-// refuseOtherSettings refuses critical settings that no other server has, or will have after this plan. For an agent only
+// checkCriticalSettings refuses critical settings that no other server has, or will have after this plan. For an agent only
 // cluster-cidr counts, which decides the addresses of its Node.
-func refuseOtherSettings(p *planner, g *assess.Guest) blocker.Reason {
+func checkCriticalSettings(p *planner, g *assess.Guest) blocker.Reason {
 	next := g.Stated
 	if next == nil || !next.IsK3sNode() {
 		return blocker.Reason{}
@@ -454,14 +454,14 @@ func refuseOtherSettings(p *planner, g *assess.Guest) blocker.Reason {
 		if len(differ) == 0 {
 			return blocker.Reason{}
 		}
-		reason = cmp.Or(reason, refuseSetting(p, s, differ[0]))
+		reason = cmp.Or(reason, explainSettingMismatch(p, s, differ[0]))
 	}
 	return reason
 }
 
 // keepsOwnSettings reports whether a guest joins again with the settings that another tool gave it.
 func keepsOwnSettings(p *planner, g *assess.Guest) bool {
-	return g.Adopted() && g.KeepsInstallation() && !givenUp(p, g)
+	return g.Adopted() && g.KeepsInstallation() && !isDiscarded(p, g)
 }
 
 // isOwnSetting reports whether a guest differs from the Spec by a setting that no Spec has given it.
@@ -494,8 +494,8 @@ func compareServers(p *planner, g *assess.Guest) (all []comparedServer) {
 	return all
 }
 
-// refuseSetting refuses a critical setting that the server s does not have.
-func refuseSetting(p *planner, s comparedServer, d k3s.Setting) blocker.Reason {
+// explainSettingMismatch refuses a critical setting that the server s does not have.
+func explainSettingMismatch(p *planner, s comparedServer, d k3s.Setting) blocker.Reason {
 	key := assess.ConfigPrefix + d.Key
 	text := action.ChangeText(&homelabv1.Change{Setting: key, From: d.From, To: d.To})
 	correct := p.Edit(key, "set %s to %s to match %s", key, strings.ReplaceAll(d.From, " ", ", "), s.name)
@@ -517,9 +517,9 @@ func refuseSetting(p *planner, s comparedServer, d k3s.Setting) blocker.Reason {
 	return blocker.Refused(fmt.Sprintf("k3s requires the same settings on all servers, and %s does not have this change yet: %s", s.name, text)).With(remediation.Apply.To("first update the existing servers"), correct)
 }
 
-// refuseOldToken refuses to let a guest leave or join after k3s token rotate, until another server has the new token.
+// checkTokenRotation refuses to let a guest leave or join after k3s token rotate, until another server has the new token.
 // Before that no server accepts the token, and the guest may have its only copy.
-func refuseOldToken(p *planner, g *assess.Guest) blocker.Reason {
+func checkTokenRotation(p *planner, g *assess.Guest) blocker.Reason {
 	var old []string
 	for _, s := range p.servers {
 		switch {

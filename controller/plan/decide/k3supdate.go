@@ -36,13 +36,13 @@ func (u k3sUpdate) keepsContainers() bool {
 // cure, so they come before any repair and wait for no other node. Another version is no such cure.
 func needsNewK3s(p *planner, g *assess.Guest) bool {
 	switch {
-	case p.policy.omits(SpecChanged), p.policy.postpones(k3sRestart(g)).Blocks():
+	case p.policy.omits(SpecChanged), p.policy.checkPostponed(k3sRestartDecision(g)).Blocks():
 		return false
 	case p.Desired.Destroy[g.Name], g.Situation != assess.Booted, g.Target != nil, g.Record.Recreating:
 		return false
 	case g.ForeignK3s():
 		return g.InTakeover() && g.Condition.Health != assess.Healthy
-	case !g.Condition.OfK3s(), k3sStarting(p, g), fact.IsNo(g.Look.GetK3S().GetProvided()):
+	case !g.Condition.OfK3s(), isK3sStarting(p, g), fact.IsNo(g.Look.GetK3S().GetProvided()):
 		return false
 	}
 	return g.Look.GetK3S().GetVersion() == p.Spec.K3s.Version && slices.ContainsFunc(p.Drift(g).K3s(), func(c *homelabv1.Change) bool {
@@ -50,16 +50,16 @@ func needsNewK3s(p *planner, g *assess.Guest) bool {
 	})
 }
 
-// k3sRestart is the decision that an update of k3s would be, for the policy.
-func k3sRestart(g *assess.Guest) Decision {
+// k3sRestartDecision is the decision that an update of k3s would be, for the policy.
+func k3sRestartDecision(g *assess.Guest) Decision {
 	return Decision{Guest: g, Kind: Restart, Cause: SpecChanged, Disrupts: RestartsK3s}
 }
 
 // updateK3s gives a node's k3s the Spec's settings, if that needs no restart. Otherwise it returns the update, or
 // notes why there is none.
 func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
-	covered := !p.policy.omits(SpecChanged) && p.policy.shows(g.Name)
-	if !covered || p.started(g) {
+	covered := !p.policy.omits(SpecChanged) && p.policy.showsNotesFor(g.Name)
+	if !covered || p.startsGuest(g) {
 		return k3sUpdate{}
 	}
 	if g.Situation != assess.Booted {
@@ -76,7 +76,7 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	takeover := ""
 	switch {
 	case !g.ForeignK3s():
-	case !takesOver(p, g):
+	case !isTakeoverConfirmed(p, g):
 		noteUnconfirmed(p, g, drift)
 		return k3sUpdate{}
 	case checkTakeover(p, g).Blocks():
@@ -113,12 +113,12 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	case len(changes) == 0:
 		reason = "the interrupted update of k3s"
 	case action.LiveOnly(changes) && !g.Record.Updating:
-		p.add(Decision{Guest: g, Kind: Update, Cause: SpecChanged, Reason: reason, Details: Details{Changes: changes, Deletes: manifestDeletes(p, g)}})
+		p.add(Decision{Guest: g, Kind: Update, Cause: SpecChanged, Reason: reason, Details: Details{Changes: changes, Deletes: objectsDeletedByUpdate(p, g)}})
 		return k3sUpdate{}
 	}
 
 	what := cmp.Or(reason, "the takeover of k3s")
-	switch obstacle := cmp.Or(checkK3sUpdate(p, g, changes, needs), p.policy.postpones(k3sRestart(g))); {
+	switch obstacle := cmp.Or(checkK3sUpdate(p, g, changes, needs), p.policy.checkPostponed(k3sRestartDecision(g))); {
 	case !obstacle.Blocks():
 		return k3sUpdate{reason: reason, changes: changes, takeover: takeover}
 	case obstacle.Kind == homelabv1.NoteKind_NOTE_KIND_REFUSED: // the same for all nodes
@@ -160,8 +160,8 @@ func warnOfVIP(p *planner) {
 	}
 }
 
-// upgrade gives the nodes the Spec's k3s, and changes no VM.
-func upgrade(p *planner, op assess.Operation) {
+// upgradeNodes gives the nodes the Spec's k3s, and changes no VM.
+func upgradeNodes(p *planner, op assess.Operation) {
 	if p.Spec.K3s == nil {
 		p.noteFleet(blocker.Refused("the Spec has no k3s section"))
 		return
@@ -176,12 +176,12 @@ func upgrade(p *planner, op assess.Operation) {
 
 	restartGuests(p, nil)
 	skipped := func(n *homelabv1.Note) bool { return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_SKIPPED }
-	if p.idle() && slices.ContainsFunc(p.result.Notes, skipped) {
-		p.noteFleet(blocker.Warning("no node can be upgraded now").With(later("run the same command again later")))
+	if p.isIdle() && slices.ContainsFunc(p.result.Notes, skipped) {
+		p.noteFleet(blocker.Warning("no node can be upgraded now").With(waitFix("run the same command again later")))
 	}
 
 	for _, g := range p.guests {
-		if !p.acts(g) && !p.leftAlone(g) && g.Want.IsK3sNode() {
+		if !p.actsOn(g) && !p.isBlocked(g) && g.Want.IsK3sNode() {
 			p.block(g, Nothing, versionAfterUpgrade(p, g))
 		}
 	}
@@ -205,7 +205,7 @@ func versionAfterUpgrade(p *planner, g *assess.Guest) blocker.Reason {
 	if explained || g.Situation == assess.HostDisabled || g.Situation == assess.Absent {
 		return blocker.Unchanged("runs k3s " + has)
 	}
-	why := cmp.Or(g.Blocked, blocker.Skipped(cmp.Or(g.Condition.Text(p.Now), "the node cannot be checked")).With(toSeeWhy(g)))
+	why := cmp.Or(g.Blocked, blocker.Skipped(cmp.Or(g.Condition.Text(p.Now), "the node cannot be checked")).With(eventLogFix(g)))
 	return why.As(blocker.Skipped).After("k3s is not upgraded: ")
 }
 
@@ -227,9 +227,9 @@ func canReplaceManifests(p *planner, g *assess.Guest) bool {
 	return false
 }
 
-// manifestDeletes returns the objects that k3s deletes when a server is updated. Objects that hold data must be
+// objectsDeletedByUpdate returns the objects that k3s deletes when a server is updated. Objects that hold data must be
 // confirmed by name.
-func manifestDeletes(p *planner, g *assess.Guest) (objects []string) {
+func objectsDeletedByUpdate(p *planner, g *assess.Guest) (objects []string) {
 	if !g.Want.IsServer() {
 		return nil
 	}
@@ -237,7 +237,7 @@ func manifestDeletes(p *planner, g *assess.Guest) (objects []string) {
 	for _, id := range l.Gone {
 		objects = append(objects, string(id))
 		if id.StoresData() {
-			p.confirm(string(id))
+			p.requireConfirmation(string(id))
 		}
 	}
 	return objects

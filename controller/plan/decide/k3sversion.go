@@ -17,7 +17,7 @@ import (
 func RefusedVersion(st *assess.State) blocker.Reason {
 	p := newPlanner(st)
 	for _, g := range p.guests {
-		follows := (!g.ForeignK3s() || takesOver(p, g)) && !isAheadOfServers(p, g)
+		follows := (!g.ForeignK3s() || isTakeoverConfirmed(p, g)) && !isAheadOfServers(p, g)
 		if reason := checkVersionChange(p, p.Drift(g).K3s()); reason.Blocks() && follows {
 			return reason
 		}
@@ -35,8 +35,8 @@ func checkVersionChange(p *planner, changes []*homelabv1.Change) blocker.Reason 
 	return blocker.Reason{}
 }
 
-// upgradeStep returns the fix that leads to a version or channel in between: the same command for an upgrade, else the edit.
-func upgradeStep(p *planner, to, releases string) remediation.Way {
+// intermediateVersionFix returns the fix that leads to a version or channel in between: the same command for an upgrade, else the edit.
+func intermediateVersionFix(p *planner, to, releases string) remediation.Way {
 	if p.Desired.Operation.Is(assess.OpUpgrade) {
 		return remediation.Upgrade.To("first run", to)
 	}
@@ -68,8 +68,8 @@ func checkUpgrade(p *planner, from string) blocker.Reason {
 		case err != nil:
 		case want.Major != v.Major || want.Minor > v.Minor+1:
 			next := k3s.Version{Major: v.Major, Minor: v.Minor + 1}.Channel()
-			return blocker.Refused(fmt.Sprintf("server %s runs %s, and k3s cannot skip a minor version", n.GetName(), v)).With(upgradeStep(p, string(next), "of "+string(next)))
-		case p.GuestOfNode(n.GetName()) == nil && v.Compare(want) < 0 && !foreignPatch(p, n):
+			return blocker.Refused(fmt.Sprintf("server %s runs %s, and k3s cannot skip a minor version", n.GetName(), v)).With(intermediateVersionFix(p, string(next), "of "+string(next)))
+		case p.GuestOfNode(n.GetName()) == nil && v.Compare(want) < 0 && !differsOnlyInPatch(p, n):
 			return blocker.Refused(fmt.Sprintf("server %s runs %s and is not a guest of the Spec", n.GetName(), v)).With(remediation.Manual("upgrade that server first, because no node may be newer than a server"))
 		}
 	}
@@ -80,11 +80,11 @@ func checkUpgrade(p *planner, from string) blocker.Reason {
 func checkEtcdUpgrade(p *planner, want k3s.Version) blocker.Reason {
 	if n := unreadyServer(p, want, k3s.Version.HasEtcd36, k3s.Version.ReadyForEtcd36); n != nil {
 		text := fmt.Sprintf("%s has etcd 3.6, which requires etcd 3.5.26 first (otherwise removed etcd members can reappear and break the quorum); server %s runs %s", want, n.GetName(), n.GetVersion())
-		return blocker.Refused(text).With(upgradeStep(p, k3s.LastEtcd35.String(), fmt.Sprintf("from %s to %s", k3s.EtcdBridge, k3s.LastEtcd35)))
+		return blocker.Refused(text).With(intermediateVersionFix(p, k3s.LastEtcd35.String(), fmt.Sprintf("from %s to %s", k3s.EtcdBridge, k3s.LastEtcd35)))
 	}
 	if n := unreadyServer(p, want, k3s.Version.HasEtcd37, k3s.Version.ReadyForEtcd37); n != nil {
 		text := fmt.Sprintf("%s has etcd 3.7, which needs etcd 3.6.11 on all servers first, as in %s or later; server %s runs %s", want, k3s.Etcd37Bridge, n.GetName(), n.GetVersion())
-		return blocker.Refused(text).With(upgradeStep(p, k3s.Etcd37Bridge.String(), "such as "+k3s.Etcd37Bridge.String()))
+		return blocker.Refused(text).With(intermediateVersionFix(p, k3s.Etcd37Bridge.String(), "such as "+k3s.Etcd37Bridge.String()))
 	}
 	return blocker.Reason{}
 }

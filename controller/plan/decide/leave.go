@@ -18,29 +18,29 @@ import (
 func checkLeave(p *planner, g *assess.Guest) (cluster.Removal, blocker.Reason) {
 	l, reason := p.Leaving(g)
 	if p.demoted != "" && p.demoted != g.Name && l.Votes() && !reason.Blocks() {
-		return l, blocker.Skipped(p.demoted + " stops being a server in this plan, which changes the quorum").With(later("try again afterwards"))
+		return l, blocker.Skipped(p.demoted + " stops being a server in this plan, which changes the quorum").With(waitFix("try again afterwards"))
 	}
 
 	removed := p.Desired.Operation.Is(assess.OpRemove) && p.Desired.Operation.Names(g.Name)
 	switch {
 	case l.Only:
-		return l, reason.With(pastOnlyServer(p, g))
-	case l.First && (removed || p.Deletes(g.Name) || recreatedByName(p, g)):
+		return l, reason.With(onlyServerFix(p, g))
+	case l.First && (removed || p.Deletes(g.Name) || isRecreatedByName(p, g)):
 		return l, blocker.Reason{}
 	}
 	l.First = false
 	return l, reason
 }
 
-// recreatedByName reports whether a person asks for the recreation of this very guest, and it can still run commands.
-func recreatedByName(p *planner, g *assess.Guest) bool {
+// isRecreatedByName reports whether a person asks for the recreation of this very guest, and it can still run commands.
+func isRecreatedByName(p *planner, g *assess.Guest) bool {
 	op := p.Desired.Operation
 	named := p.Desired.Destroy[g.Name] || (op.Is(assess.OpRecreate) && op.Names(g.Name))
 	return op.Recreates() && named && g.Situation == assess.Booted
 }
 
-// oneOfTwo reports whether the guest is one of two healthy servers, and can take itself out of etcd.
-func oneOfTwo(p *planner, g *assess.Guest) bool {
+// isOneOfTwoServers reports whether the guest is one of two healthy servers, and can take itself out of etcd.
+func isOneOfTwoServers(p *planner, g *assess.Guest) bool {
 	l, _ := p.Leaving(g)
 	return l.First && g.Situation == assess.Booted
 }
@@ -60,9 +60,9 @@ func checkDeparture(p *planner, g *assess.Guest, asServer bool, f *blocker.Reaso
 	return l
 }
 
-// departure describes how a node leaves the cluster. Its pods move away first. If some stay, nothing more happens,
+// decideDeparture describes how a node leaves the cluster. Its pods move away first. If some stay, nothing more happens,
 // unless a person named the guest with --ignore-budgets.
-func departure(p *planner, g *assess.Guest, l cluster.Removal, reason string) *MemberRemoval {
+func decideDeparture(p *planner, g *assess.Guest, l cluster.Removal, reason string) *MemberRemoval {
 	d := &MemberRemoval{Removal: l, Reason: reason}
 	if !l.Any() {
 		return d
@@ -202,7 +202,7 @@ func removeGuest(p *planner, g *assess.Guest) blocker.Reason {
 		f.Refuse("cannot determine whether k3s is stopped%s; a running server would join again", blocker.Because(g.Look.GetBooted())).Offer(remediation.Stop.To("first stop the guest", g.Name))
 	}
 	if l.Votes() {
-		f.Add(refuseOldToken(p, g))
+		f.Add(checkTokenRotation(p, g))
 	}
 	if reason := f.Reason(); reason.Blocks() {
 		return reason
@@ -215,7 +215,7 @@ func removeGuest(p *planner, g *assess.Guest) blocker.Reason {
 			return blocker.Reason{}
 		}
 	}
-	p.add(Decision{Guest: g, Kind: Remove, Cause: Requested, Disrupts: RestartsK3s, Details: Details{Departure: departure(p, g, l, requested)}})
+	p.add(Decision{Guest: g, Kind: Remove, Cause: Requested, Disrupts: RestartsK3s, Details: Details{Departure: decideDeparture(p, g, l, requested)}})
 	return blocker.Reason{}
 }
 
@@ -234,7 +234,7 @@ func removeUnreachable(p *planner, g *assess.Guest, why string) blocker.Reason {
 	case reason.Blocks() || !l.Any():
 		return reason
 	case !l.Dead():
-		return blocker.Refused(why + "; not removed, because the cluster still reports the node or its etcd member as healthy").With(later("if the node has only just stopped, try again in a minute"))
+		return blocker.Refused(why + "; not removed, because the cluster still reports the node or its etcd member as healthy").With(waitFix("if the node has only just stopped, try again in a minute"))
 	}
 
 	server, reason := healthyServer(p, g)
@@ -278,7 +278,7 @@ func rejoinGuest(p *planner, g *assess.Guest) blocker.Reason {
 
 	addReinstallCheck(p, g)
 	p.add(Decision{Guest: g, Kind: Remove, Cause: Requested, Disrupts: RestartsK3s,
-		Startup: Startup{Rejoin: "as a new node"}, Details: Details{Departure: departure(p, g, l, requested)}})
+		Startup: Startup{Rejoin: "as a new node"}, Details: Details{Departure: decideDeparture(p, g, l, requested)}})
 	return blocker.Reason{}
 }
 
@@ -384,12 +384,12 @@ func rejoinStray(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// refuseStrayVIP refuses joins while a stray keeps the virtual IP. A guest would join the wrong cluster through
+// checkStrayVIP refuses joins while a stray keeps the virtual IP. A guest would join the wrong cluster through
 // it, because a restore keeps the CA and the token.
-func refuseStrayVIP(p *planner) blocker.Reason {
+func checkStrayVIP(p *planner) blocker.Reason {
 	for _, s := range p.servers {
 		if s.Look.GetK3S().GetHoldsVip() && p.UnusableData(s).Why != "" && !p.has(s, SetAside) {
-			return blocker.Skipped(s.Name + " has the virtual IP, but is not in the cluster").With(toSeeWhy(s))
+			return blocker.Skipped(s.Name + " has the virtual IP, but is not in the cluster").With(eventLogFix(s))
 		}
 	}
 	return blocker.Reason{}

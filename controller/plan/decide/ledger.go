@@ -37,10 +37,10 @@ func newLedger(st *assess.State) *ledger {
 		switch {
 		case g.Target == nil:
 		case l.policy.omits(SpecChanged):
-			l.replace(assess.MovingTo(g, nil))
+			l.replaceGuest(assess.MovingTo(g, nil))
 		case st.Desired.Operation == nil && awaitsRejoin(st, g):
-			l.note(g, untilRejoined("the move to "+g.Target.Name))
-			l.replace(assess.MovingTo(g, nil))
+			l.note(g, explainPendingRejoin("the move to "+g.Target.Name))
+			l.replaceGuest(assess.MovingTo(g, nil))
 		}
 	}
 	return l
@@ -55,7 +55,7 @@ func (l *ledger) admit(d *Decision) *Decision {
 	if l.policy.omits(d.Cause) {
 		return d
 	}
-	if reason := l.policy.postpones(*d); reason.Blocks() {
+	if reason := l.policy.checkPostponed(*d); reason.Blocks() {
 		return l.block(d.Guest, d.Kind, reason)
 	}
 	switch reason := l.checkSafety(d); {
@@ -68,7 +68,7 @@ func (l *ledger) admit(d *Decision) *Decision {
 	}
 
 	if d.Becomes != nil {
-		l.replace(d.Becomes)
+		l.replaceGuest(d.Becomes)
 	}
 	return l.record(d)
 }
@@ -81,8 +81,8 @@ func (l *ledger) record(d *Decision) *Decision {
 	return d
 }
 
-// replace puts next in the place of the guest with its name. A linear search would make a plan quadratic.
-func (l *ledger) replace(next *assess.Guest) {
+// replaceGuest puts next in the place of the guest with its name. A linear search would make a plan quadratic.
+func (l *ledger) replaceGuest(next *assess.Guest) {
 	for _, list := range [][]*assess.Guest{l.guests, l.servers} {
 		if i, ok := slices.BinarySearchFunc(list, next.Name, func(g *assess.Guest, name string) int { return cmp.Compare(g.Name, name) }); ok {
 			list[i] = next
@@ -101,8 +101,8 @@ func (l *ledger) skip(g *assess.Guest) {
 	l.record(&Decision{Guest: g, Blocked: blocker.Info("not part of this plan")})
 }
 
-// confirm makes a person type a name before the plan runs.
-func (l *ledger) confirm(name string) { l.result.ByName = append(l.result.ByName, name) }
+// requireConfirmation makes a person type a name before the plan runs.
+func (l *ledger) requireConfirmation(name string) { l.result.ByName = append(l.result.ByName, name) }
 
 // noteOn adds a note about a guest, a host, or both.
 func (l *ledger) noteOn(guest, host string, reason blocker.Reason) {
@@ -110,7 +110,7 @@ func (l *ledger) noteOn(guest, host string, reason blocker.Reason) {
 	if h := l.hosts[host]; reason.Kind == homelabv1.NoteKind_NOTE_KIND_SKIPPED && h != nil && h.Obs == nil {
 		n.Cause = homelabv1.Cause_CAUSE_HOST_SILENT
 	}
-	if l.policy.shows(guest) {
+	if l.policy.showsNotesFor(guest) {
 		l.result.Notes = append(l.result.Notes, n)
 	}
 }
@@ -121,8 +121,8 @@ func (l *ledger) noteHost(host string, reason blocker.Reason) { l.noteOn("", hos
 
 func (l *ledger) noteFleet(reason blocker.Reason) { l.noteOn("", "", reason) }
 
-// last returns the guest's latest decision that is not blocked and that matches, or nil.
-func (l *ledger) last(g *assess.Guest, match func(*Decision) bool) *Decision {
+// lastDecision returns the guest's latest decision that is not blocked and that matches, or nil.
+func (l *ledger) lastDecision(g *assess.Guest, match func(*Decision) bool) *Decision {
 	for _, d := range slices.Backward(l.byGuest[g.Name]) {
 		if !d.Blocked.Blocks() && match(d) {
 			return d
@@ -131,62 +131,62 @@ func (l *ledger) last(g *assess.Guest, match func(*Decision) bool) *Decision {
 	return nil
 }
 
-// acts reports whether the plan does anything with the guest.
-func (l *ledger) acts(g *assess.Guest) bool {
-	return l.last(g, func(*Decision) bool { return true }) != nil
+// actsOn reports whether the plan does anything with the guest.
+func (l *ledger) actsOn(g *assess.Guest) bool {
+	return l.lastDecision(g, func(*Decision) bool { return true }) != nil
 }
 
 // has reports whether the plan has a decision of one of the kinds for the guest.
 func (l *ledger) has(g *assess.Guest, kinds ...Kind) bool {
-	return l.last(g, func(d *Decision) bool { return slices.Contains(kinds, d.Kind) }) != nil
+	return l.lastDecision(g, func(d *Decision) bool { return slices.Contains(kinds, d.Kind) }) != nil
 }
 
-// started reports whether the plan starts, resumes or resets the guest, or migrates it while it runs.
-func (l *ledger) started(g *assess.Guest) bool {
-	return l.last(g, func(d *Decision) bool { return d.Starts }) != nil
+// startsGuest reports whether the plan starts, resumes or resets the guest, or migrates it while it runs.
+func (l *ledger) startsGuest(g *assess.Guest) bool {
+	return l.lastDecision(g, func(d *Decision) bool { return d.Starts }) != nil
 }
 
 // revives reports whether the plan starts the VM that has the guest's k3s, rather than a new one.
 func (l *ledger) revives(g *assess.Guest) bool {
-	return g.VM != nil && l.started(g) && !l.has(g, Recreate)
+	return g.VM != nil && l.startsGuest(g) && !l.has(g, Recreate)
 }
 
 func (l *ledger) boots(g *assess.Guest) bool {
-	return l.last(g, func(d *Decision) bool { return d.Boots }) != nil
+	return l.lastDecision(g, func(d *Decision) bool { return d.Boots }) != nil
 }
 
-func (l *ledger) joins(g *assess.Guest) bool { return l.last(g, (*Decision).Joins) != nil }
+func (l *ledger) joins(g *assess.Guest) bool { return l.lastDecision(g, (*Decision).Joins) != nil }
 
 // endsWithJoin reports whether the guest's latest decision is its join.
 func (l *ledger) endsWithJoin(g *assess.Guest) bool {
-	d := l.last(g, func(*Decision) bool { return true })
+	d := l.lastDecision(g, func(*Decision) bool { return true })
 	return d != nil && d.Joins()
 }
 
 // updatesK3s reports whether the plan restarts the guest's k3s with the Spec's version and settings.
 func (l *ledger) updatesK3s(g *assess.Guest) bool {
-	return l.last(g, func(d *Decision) bool { return d.Restarting != nil && d.Restarting.K3s != "" }) != nil
+	return l.lastDecision(g, func(d *Decision) bool { return d.Restarting != nil && d.Restarting.K3s != "" }) != nil
 }
 
-// frees reports whether the plan destroys a placeholder VM that belongs to no guest of the Spec.
-func (l *ledger) frees(placeholder *homelabv1.VirtualMachine) bool {
+// freesPlaceholder reports whether the plan destroys a placeholder VM that belongs to no guest of the Spec.
+func (l *ledger) freesPlaceholder(placeholder *homelabv1.VirtualMachine) bool {
 	return slices.ContainsFunc(l.result.Decisions, func(d *Decision) bool { return d.Kind == FreeHolder && d.Held.VM == placeholder })
 }
 
-// renames reports whether the plan gives a placeholder VM its guest's new name.
-func (l *ledger) renames(placeholder *homelabv1.VirtualMachine) bool {
+// renamesPlaceholder reports whether the plan gives a placeholder VM its guest's new name.
+func (l *ledger) renamesPlaceholder(placeholder *homelabv1.VirtualMachine) bool {
 	return slices.ContainsFunc(l.result.Decisions, func(d *Decision) bool {
 		return d.Renaming != nil && slices.ContainsFunc(d.Renaming.Holders, func(at inventory.Place) bool { return at.VM == placeholder })
 	})
 }
 
-// leftAlone reports whether any decision for the guest is blocked.
-func (l *ledger) leftAlone(g *assess.Guest) bool {
+// isBlocked reports whether any decision for the guest is blocked.
+func (l *ledger) isBlocked(g *assess.Guest) bool {
 	return slices.ContainsFunc(l.byGuest[g.Name], func(d *Decision) bool { return d.Blocked.Blocks() })
 }
 
-// blockedAt returns why a decision of that kind is blocked for the guest, or the zero Reason.
-func (l *ledger) blockedAt(g *assess.Guest, kind Kind) blocker.Reason {
+// blockReason returns why a decision of that kind is blocked for the guest, or the zero Reason.
+func (l *ledger) blockReason(g *assess.Guest, kind Kind) blocker.Reason {
 	for _, d := range l.byGuest[g.Name] {
 		if d.Kind == kind && d.Blocked.Blocks() {
 			return d.Blocked
@@ -195,8 +195,8 @@ func (l *ledger) blockedAt(g *assess.Guest, kind Kind) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// idle reports whether the plan does nothing so far.
-func (l *ledger) idle() bool {
+// isIdle reports whether the plan does nothing so far.
+func (l *ledger) isIdle() bool {
 	return !slices.ContainsFunc(l.result.Decisions, func(d *Decision) bool { return !d.Blocked.Blocks() })
 }
 
@@ -223,8 +223,8 @@ func (pol policy) omits(c Cause) bool {
 	return pol.heal && c == SpecChanged
 }
 
-// postpones returns why a decision is left for a later apply. A repair is never postponed: its guest is down already.
-func (pol policy) postpones(d Decision) blocker.Reason {
+// checkPostponed returns why a decision is left for a later apply. A repair is never postponed: its guest is down already.
+func (pol policy) checkPostponed(d Decision) blocker.Reason {
 	switch {
 	case !pol.noRestart, d.Cause != SpecChanged && d.Cause != AddressChanged:
 	case d.Disrupts == RestartsK3s:
@@ -235,12 +235,12 @@ func (pol policy) postpones(d Decision) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// shows reports whether the plan includes notes about a guest. The empty name stands for hosts and the cluster.
-func (pol policy) shows(guest string) bool { return pol.only == "" || pol.only == guest }
+// showsNotesFor reports whether the plan includes notes about a guest. The empty name stands for hosts and the cluster.
+func (pol policy) showsNotesFor(guest string) bool { return pol.only == "" || pol.only == guest }
 
-// covers reports whether an apply may decide anything for the guest.
-func covers(p *planner, g *assess.Guest) bool {
-	return p.policy.shows(g.Name) && (!p.policy.heal || needsHealing(p, g))
+// coversGuest reports whether an apply may decide anything for the guest.
+func coversGuest(p *planner, g *assess.Guest) bool {
+	return p.policy.showsNotesFor(g.Name) && (!p.policy.heal || needsHealing(p, g))
 }
 
 // needsHealing reports whether heal looks after a guest: it is unhealthy, no person wanted that, and it worked
@@ -260,7 +260,7 @@ func needsHealing(p *planner, g *assess.Guest) bool {
 		return true
 	case g.Want.IsK3sNode() && !g.Record.Joined && !g.Record.ReadyAt.IsZero():
 		return false // a person ran hlctl k3s remove
-	case g.Situation == assess.Stopped && stoppedByPerson(p, g):
+	case g.Situation == assess.Stopped && wasStoppedByUser(p, g):
 		return false
 	case g.WasHealthy(), g.Blocked.Blocks(), g.Off() && g.HoldsCluster() && p.ClusterExists && !p.Cluster.HasQuorum():
 		return true
@@ -278,9 +278,9 @@ func healsCordon(p *planner, g *assess.Guest) bool {
 	return p.policy.heal && leftBehind && !checkChangeable(p, g).Blocks()
 }
 
-// stoppedByPerson reports whether somebody stopped the guest with hlctl, or shut it down in Proxmox while its
+// wasStoppedByUser reports whether somebody stopped the guest with hlctl, or shut it down in Proxmox while its
 // host kept running.
-func stoppedByPerson(p *planner, g *assess.Guest) bool {
+func wasStoppedByUser(p *planner, g *assess.Guest) bool {
 	if stop := g.Record.Lifecycle().Stop; stop.IsRecorded() {
 		return stop == records.KeptOff && !slices.Contains(p.Desired.Drained[g.Host.Name].Guests, g.Name)
 	}

@@ -28,7 +28,7 @@ func mountNow(p *planner, g *assess.Guest) {
 	if len(changes) == 0 || g.Situation != assess.Booted || g.Stated == nil {
 		return
 	}
-	if onlyBlocked := p.leftAlone(g) && !p.acts(g); onlyBlocked || p.has(g, Create, Recreate, Undo, Reset, Rename, TakeBack) {
+	if onlyBlocked := p.isBlocked(g) && !p.actsOn(g); onlyBlocked || p.has(g, Create, Recreate, Undo, Reset, Rename, TakeBack) {
 		return
 	}
 
@@ -45,7 +45,7 @@ func mountNow(p *planner, g *assess.Guest) {
 	f.Add(assess.MayMount(g))
 	f.Add(checkChangeable(p, g))
 	if reason := f.Reason(); reason.Blocks() {
-		leaveMounts(p, g, reason.After(ChangeTexts(changes)+" is postponed: "))
+		noteSkippedMounts(p, g, reason.After(ChangeTexts(changes)+" is postponed: "))
 		return
 	}
 
@@ -68,16 +68,16 @@ func mountNow(p *planner, g *assess.Guest) {
 	switch {
 	case len(moves) == 0:
 	case !mayMoveFiles(p):
-		leaveMounts(p, g, blocker.Info(moveText(moves)+"services that use the directory must be stopped").With(remediation.Apply.To("to move the files")))
+		noteSkippedMounts(p, g, blocker.Info(moveText(moves)+"services that use the directory must be stopped").With(remediation.Apply.To("to move the files")))
 	default:
 		if reason := moveFiles(p, g, moves); reason.Blocks() {
-			leaveMounts(p, g, reason.After(moveText(moves)))
+			noteSkippedMounts(p, g, reason.After(moveText(moves)))
 		}
 	}
 }
 
-// leaveMounts says why mounts are not changed. A new node does not join without them.
-func leaveMounts(p *planner, g *assess.Guest, reason blocker.Reason) {
+// noteSkippedMounts says why mounts are not changed. A new node does not join without them.
+func noteSkippedMounts(p *planner, g *assess.Guest, reason blocker.Reason) {
 	if g.Want.IsK3sNode() && !g.Record.Joined {
 		p.block(g, Mount, reason)
 	} else {
@@ -85,8 +85,8 @@ func leaveMounts(p *planner, g *assess.Guest, reason blocker.Reason) {
 	}
 }
 
-// refuseUnmounted refuses to give up a cluster while k3s could not start again in a server.
-func refuseUnmounted(g *assess.Guest) blocker.Reason {
+// checkDisksMounted refuses to give up a cluster while k3s could not start again in a server.
+func checkDisksMounted(g *assess.Guest) blocker.Reason {
 	for _, m := range g.Look.GetMounts() {
 		wentWithK3s := m.GetPath() == k3s.StorageDir && !fact.IsYes(g.Look.GetK3S().GetServerData())
 		if !m.GetMounted() && !wentWithK3s && g.Disks().WantedMounts()[m.GetSlot()] != "" {
@@ -99,7 +99,7 @@ func refuseUnmounted(g *assess.Guest) blocker.Reason {
 
 // mountAtBoot completes the decision that boots a guest with the mounts that it lacks by then.
 func mountAtBoot(p *planner, g *assess.Guest) {
-	boot := p.last(g, func(d *Decision) bool { return d.Boots })
+	boot := p.lastDecision(g, func(d *Decision) bool { return d.Boots })
 	if boot == nil || boot.Kind == Wipe || g.Stated == nil {
 		return
 	}
@@ -118,9 +118,9 @@ func mountAtBoot(p *planner, g *assess.Guest) {
 		// A new data disk has no file system.
 		changes = ds.MountChanges(ds.Mounts(), func(slot string) bool { return !ds.Has(slot) })
 		changes = postponeNewMounts(p, g, withDisks(p, g, allowedMounts(p, g, changes), true), g.Situation != assess.Booted)
-		changes = slices.DeleteFunc(changes, func(c *homelabv1.Change) bool { return leftToMove(p, g, c) })
+		changes = slices.DeleteFunc(changes, func(c *homelabv1.Change) bool { return hasFilesToMove(p, g, c) })
 	}
-	if now := p.last(g, func(d *Decision) bool { return d.Kind == Mount }); now != nil {
+	if now := p.lastDecision(g, func(d *Decision) bool { return d.Kind == Mount }); now != nil {
 		changes = slices.DeleteFunc(changes, func(c *homelabv1.Change) bool { return slices.Contains(SettingsOf(now.Mounts), c.GetSetting()) })
 	}
 
@@ -133,8 +133,8 @@ func mountAtBoot(p *planner, g *assess.Guest) {
 	}
 }
 
-// leftToMove reports whether a mount after a boot would meet files. If their disk only comes with that boot, it says so.
-func leftToMove(p *planner, g *assess.Guest, c *homelabv1.Change) bool {
+// hasFilesToMove reports whether a mount after a boot would meet files. If their disk only comes with that boot, it says so.
+func hasFilesToMove(p *planner, g *assess.Guest, c *homelabv1.Change) bool {
 	if !touchesMove(g, c) {
 		return false
 	}
@@ -148,7 +148,7 @@ func leftToMove(p *planner, g *assess.Guest, c *homelabv1.Change) bool {
 // guest gets all, and so does one that joins as a new node, or its k3s would write into the bare folders.
 func allowedMounts(p *planner, g *assess.Guest, changes []*homelabv1.Change) []*homelabv1.Change {
 	joinsAsNew := func(d *Decision) bool { return d.Kind == Join && !d.Joining.Returns && !g.Record.Joined }
-	if !p.policy.omits(SpecChanged) || g.AwaitsSetup() || p.last(g, joinsAsNew) != nil {
+	if !p.policy.omits(SpecChanged) || g.AwaitsSetup() || p.lastDecision(g, joinsAsNew) != nil {
 		return changes
 	}
 	return slices.DeleteFunc(changes, func(c *homelabv1.Change) bool { return c.GetFrom() != c.GetTo() })
@@ -242,8 +242,8 @@ func moveFiles(p *planner, g *assess.Guest, moves []*homelabv1.Change) blocker.R
 			users = "k3s and the pods and " + users
 		}
 		texts = append(texts, users+" stopped during the move")
-		d.PausesCluster = oneOfTwo(p, g)
-		d.Restarting = &Restarting{DrainVia: drainVia(p, g)}
+		d.PausesCluster = isOneOfTwoServers(p, g)
+		d.Restarting = &Restarting{DrainVia: serverForDrain(p, g)}
 		d.Restarting.Uncordons = d.Restarting.DrainVia != nil && (!p.Node(g).GetCordoned() || p.OwnCordon(g))
 	}
 

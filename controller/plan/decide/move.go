@@ -15,12 +15,12 @@ import (
 // A guest moves when the Spec gives it another host. Its VM is migrated if Proxmox will do that (assess.Migration).
 // Otherwise a node of the k3s cluster is recreated on the new host, if that loses nothing.
 
-// move returns what a healthy guest needs to get to its Target, or says why it stays.
-func move(p *planner, g *assess.Guest) need {
+// decideMove returns what a healthy guest needs to get to its Target, or says why it stays.
+func decideMove(p *planner, g *assess.Guest) need {
 	migrates := !checkMigratable(p, g).Blocks()
-	switch reason := cmp.Or(checkMove(p, g, migrates), checkGate(p, g)); {
+	switch reason := cmp.Or(checkMove(p, g, migrates), checkMayInterrupt(p, g)); {
 	case reason.Blocks():
-		return stay(p, g, reason)
+		return refuseMove(p, g, reason)
 	case migrates:
 		p.capacity.ReserveMigration(routeOf(p, g, false))
 		return need{migrate: true, restart: changeSettings(p, g)}
@@ -54,8 +54,8 @@ func checkMigratable(p *planner, g *assess.Guest) blocker.Reason {
 	return routeOf(p, g, false).Obstacles.Reason()
 }
 
-// stay says why a guest does not move. If the move is refused for good, the guest gets its other settings where it is.
-func stay(p *planner, g *assess.Guest, reason blocker.Reason) need {
+// refuseMove says why a guest does not move. If the move is refused for good, the guest gets its other settings where it is.
+func refuseMove(p *planner, g *assess.Guest, reason blocker.Reason) need {
 	if why := checkMigratable(p, g); why.Blocks() && p.Fleet.SamePVE(g.Host, g.Target) {
 		why.Kind = reason.Kind
 		reason = why.And(reason)
@@ -82,12 +82,12 @@ func checkMove(p *planner, g *assess.Guest, migrates bool) blocker.Reason {
 		checkMigration(p, g, route, &f)
 		if route.Stops != "" {
 			stops.Reason = route.Stops + ", so the VM must be stopped for the migration"
-			return cmp.Or(p.policy.postpones(stops), f.Reason())
+			return cmp.Or(p.policy.checkPostponed(stops), f.Reason())
 		}
 	default:
 		checkMoveByRecreation(p, g, &f)
 		stops.Reason = "the move requires recreating the VM"
-		return cmp.Or(f.Reason(), p.policy.postpones(stops))
+		return cmp.Or(f.Reason(), p.policy.checkPostponed(stops))
 	}
 	return f.Reason()
 }
@@ -114,33 +114,33 @@ func recheckMigration(p *planner, g *assess.Guest) blocker.Reason {
 		return reason
 	}
 	if why := routeOf(p, g, false).Stops; why != "" {
-		return blocker.Refused(why + ", so the VM must be stopped for the migration").With(later("for a new plan, run the same command again"))
+		return blocker.Refused(why + ", so the VM must be stopped for the migration").With(waitFix("for a new plan, run the same command again"))
 	}
 	return blocker.Reason{}
 }
 
 func checkMoveByRecreation(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	apart := !p.Fleet.SamePVE(g.Host, g.Target)
-	empty := destroying(remediation.Apply.To(""), "to recreate it with an empty disk", g.Name)
+	empty := withDestroyFlags(remediation.Apply.To(""), "to recreate it with an empty disk", g.Name)
 	why := whyKeepDisk(p, g)
 	data := len(g.Disks().Data()) > 0
 
 	switch {
 	case data && apart:
-		f.Refuse("the data disks cannot be migrated, because %s and %s are not in the same Proxmox cluster", g.Host.Name, g.Target.Name).Offer(toCarry(g))
+		f.Refuse("the data disks cannot be migrated, because %s and %s are not in the same Proxmox cluster", g.Host.Name, g.Target.Name).Offer(crossClusterMoveFix(g))
 	case data:
 		f.Refuse("not recreated on the new host, because the guest has data disks")
 	case why == "" || p.Desired.Destroy[g.Name]:
 	case apart:
-		f.Refuse("the move requires recreating the VM with an empty disk, but %s", why).Offer(toCarry(g), empty)
+		f.Refuse("the move requires recreating the VM with an empty disk, but %s", why).Offer(crossClusterMoveFix(g), empty)
 	default:
 		f.Refuse("not recreated on the new host, because %s", why).Offer(empty)
 	}
 }
 
-// toCarry returns the fix that takes a VM to a host of another Proxmox cluster. A backup leaves out disks with backup=0 and
+// crossClusterMoveFix returns the fix that takes a VM to a host of another Proxmox cluster. A backup leaves out disks with backup=0 and
 // still succeeds, so it keeps the old VM.
-func toCarry(g *assess.Guest) remediation.Way {
+func crossClusterMoveFix(g *assess.Guest) remediation.Way {
 	return remediation.Stop.To("to move the VM with its disks", g.Name).
 		FollowedBy(remediation.OnHost(g.Host.Name, "set backup=1 on each disk; then", "vzdump %d", g.VMID)).
 		FollowedBy(remediation.OnHost(g.Target.Name, "copy the backup file to the new host; then", "qmrestore FILE %d", g.VMID)).
@@ -151,14 +151,14 @@ func toCarry(g *assess.Guest) remediation.Way {
 func migrateGuests(p *planner, needs needs) {
 	for _, g := range p.guests {
 		if n := needs[g.Name]; n.migrate {
-			migrate(p, g, SpecChanged, "the Spec places the guest on "+g.Target.Name, n.restart)
+			migrateGuest(p, g, SpecChanged, "the Spec places the guest on "+g.Target.Name, n.restart)
 		}
 	}
 }
 
-// migrate has Proxmox move the VM to its Target. A running VM stops for that if its route or its settings require it.
+// migrateGuest has Proxmox move the VM to its Target. A running VM stops for that if its route or its settings require it.
 // If only a running VM can move, such settings wait for the next apply.
-func migrate(p *planner, g *assess.Guest, cause Cause, why string, settings restartNeed) {
+func migrateGuest(p *planner, g *assess.Guest, cause Cause, why string, settings restartNeed) {
 	d := Decision{Guest: g, Kind: Migrate, Cause: cause, Disrupts: MovesVM, Reason: why, Becomes: assess.Migrated(g)}
 	d.Route = routeOf(p, g, false)
 	if len(d.Route.Foreign) > 0 {
@@ -168,7 +168,7 @@ func migrate(p *planner, g *assess.Guest, cause Cause, why string, settings rest
 	restarts := settings.reason != "" && len(routeOf(p, g, true).Obstacles) == 0
 	if mustStop := g.NotStopped() && (d.Route.Stops != "" || restarts); mustStop || settings.start {
 		settings.reason = why + "; " + cmp.Or(d.Route.Stops, settings.reason, "the VM is stopped")
-		restart(p, d, settings, k3sUpdate{})
+		addRestart(p, d, settings, k3sUpdate{})
 		return
 	}
 

@@ -20,8 +20,8 @@ func canDrain(g *assess.Guest, l cluster.Removal) bool {
 	return fact.IsYes(l.Node.GetReady()) && !g.Off()
 }
 
-// drainVia returns the server that drains the Node of a guest before a restart, or nil if there is no drain.
-func drainVia(p *planner, g *assess.Guest) *assess.Guest {
+// serverForDrain returns the server that drains the Node of a guest before a restart, or nil if there is no drain.
+func serverForDrain(p *planner, g *assess.Guest) *assess.Guest {
 	if l, _ := checkLeave(p, g); !p.InCluster(g) || !canDrain(g, l) {
 		return nil
 	}
@@ -73,15 +73,15 @@ func DrainLimitText(g *assess.Guest) string {
 	return fmt.Sprintf("continues after %.0fs (timeouts.drain) even if some pods cannot be evicted", cmp.Or(g.Want.Timeouts.Drain, action.DefaultDrain).Seconds())
 }
 
-// uncordon lifts a cordon of ours that an earlier run left, and reports whether it does.
-func uncordon(p *planner, g *assess.Guest, kind Kind) bool {
+// uncordonLeftover lifts a cordon of ours that an earlier run left, and reports whether it does.
+func uncordonLeftover(p *planner, g *assess.Guest, kind Kind) bool {
 	lifts := func(d *Decision) bool {
 		return d.Kind == FinishRestart || (d.Restarting != nil && d.Restarting.Uncordons)
 	}
-	if !mayHaveOwnCordon(p, g) || p.last(g, lifts) != nil {
+	if !mayHaveOwnCordon(p, g) || p.lastDecision(g, lifts) != nil {
 		return false
 	}
-	server := uncordonVia(p, g)
+	server := serverForUncordon(p, g)
 	if server != nil {
 		p.add(Decision{Guest: g, Kind: kind, Cause: Interrupted, Details: Details{Via: server}})
 	}
@@ -93,9 +93,9 @@ func mayHaveOwnCordon(p *planner, g *assess.Guest) bool {
 	return p.OwnCordon(g) || (g.Record.Cordoned && p.Quorum.TooFewRun)
 }
 
-// uncordonVia returns the server that uncordons a guest's Node, or nil. In a small cluster, that may be the guest itself, or a
+// serverForUncordon returns the server that uncordons a guest's Node, or nil. In a small cluster, that may be the guest itself, or a
 // server that this plan brings back.
-func uncordonVia(p *planner, g *assess.Guest) *assess.Guest {
+func serverForUncordon(p *planner, g *assess.Guest) *assess.Guest {
 	if server, _ := healthyServer(p, g); server != nil {
 		return server
 	}
@@ -114,10 +114,10 @@ func uncordonNodes(p *planner) {
 			continue
 		}
 		l, _ := checkLeave(p, g)
-		ready := fact.IsYes(l.Node.GetReady()) && !p.acts(g) && !p.leftAlone(g)
+		ready := fact.IsYes(l.Node.GetReady()) && !p.actsOn(g) && !p.isBlocked(g)
 		comesBack := p.endsWithJoin(g) && !p.has(g, Recreate)
 		if ready || comesBack || healsCordon(p, g) {
-			uncordon(p, g, Uncordon)
+			uncordonLeftover(p, g, Uncordon)
 		}
 	}
 }
@@ -134,8 +134,8 @@ func labelNodes(p *planner) {
 	}
 }
 
-// labelArrivals labels the Nodes that an operation registers again or moves.
-func labelArrivals(p *planner) {
+// labelNewAndMovedNodes labels the Nodes that an operation registers again or moves.
+func labelNewAndMovedNodes(p *planner) {
 	for _, g := range p.guests {
 		m := g.Stated
 		if m == nil || !m.IsK3sNode() {
@@ -149,7 +149,7 @@ func labelArrivals(p *planner) {
 
 func labelNode(p *planner, g *assess.Guest, cause Cause) {
 	// A guest whose move is refused still gets its labels.
-	leftAlone := p.leftAlone(g) && !p.acts(g) && p.blockedAt(g, Migrate).Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED
+	leftAlone := p.isBlocked(g) && !p.actsOn(g) && p.blockReason(g, Migrate).Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED
 	member := p.Spec.K3s != nil && g.Stated.IsK3sNode() && g.Host != nil
 	if !member || p.Cluster.Full() || leftAlone || p.policy.omits(cause) {
 		return
@@ -159,7 +159,7 @@ func labelNode(p *planner, g *assess.Guest, cause Cause) {
 	if len(changes) == 0 {
 		return
 	}
-	if server := labelVia(p); server != nil {
+	if server := serverForLabels(p); server != nil {
 		p.add(Decision{Guest: g, Kind: Label, Cause: cause, Details: Details{Via: server, Changes: changes}})
 	} else {
 		p.note(g, blocker.Skipped("labels and taints are postponed, because no server responds"))
@@ -201,9 +201,9 @@ func labelChanges(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {
 	return changes
 }
 
-// labelVia returns a server that can change a Node: a healthy one, or else one that joins in this plan. Of those it
+// serverForLabels returns a server that can change a Node: a healthy one, or else one that joins in this plan. Of those it
 // prefers one that has nothing else to do.
-func labelVia(p *planner) *assess.Guest {
+func serverForLabels(p *planner) *assess.Guest {
 	server, _ := healthyServer(p, nil)
 	if server != nil && p.has(server, Stop) {
 		server, _ = healthyServer(p, server)
@@ -256,7 +256,7 @@ func finishJoins(p *planner) {
 		if !healthyMember || !g.Record.NodeLacksSettings(p.Node(g)) {
 			continue
 		}
-		if p.joins(g) || !p.policy.shows(g.Name) || checkChangeable(p, g).Blocks() {
+		if p.joins(g) || !p.policy.showsNotesFor(g.Name) || checkChangeable(p, g).Blocks() {
 			continue
 		}
 

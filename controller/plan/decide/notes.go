@@ -20,7 +20,7 @@ import (
 func noteGuests(p *planner) {
 	for _, g := range p.guests {
 		refuseLostDisks(p, g)
-		if !p.acts(g) && !p.leftAlone(g) {
+		if !p.actsOn(g) && !p.isBlocked(g) {
 			text := "healthy"
 			if g.Want.Standby() {
 				text = "standby"
@@ -106,7 +106,7 @@ func noteDropped(p *planner) {
 	noteOwnerless(p)
 	for name, there := range p.Fleet.Ours {
 		at := there[0]
-		if guest, placeholder := assess.HeldGuest(name); placeholder && p.InNoSpec(guest) && !p.frees(at.VM) && !p.renames(at.VM) {
+		if guest, placeholder := assess.HeldGuest(name); placeholder && p.InNoSpec(guest) && !p.freesPlaceholder(at.VM) && !p.renamesPlaceholder(at.VM) {
 			slots := assess.SlotsOf(assess.HolderState{VM: at.VM}.Disks())
 			text := fmt.Sprintf("data disks are retained in placeholder VM %d%s", at.VM.GetVmid(), assess.InBrackets(strings.Join(slots, ", ")))
 			p.noteOn(guest, at.Host, blocker.Info(text))
@@ -121,7 +121,7 @@ func noteDropped(p *planner) {
 	}
 
 	for name, host := range p.DroppedHosts() {
-		started := func(g *assess.Guest) bool { return g.Name == name && p.started(g) }
+		started := func(g *assess.Guest) bool { return g.Name == name && p.startsGuest(g) }
 		if p.Deletes(name) || slices.ContainsFunc(p.Quorum.Voters, started) {
 			continue
 		}
@@ -169,7 +169,7 @@ func warnOfMemory(p *planner) {
 	all := p.Desired.Operation == nil && !p.policy.heal
 	seen := map[*inventory.Host]bool{nil: true}
 	for _, g := range p.guests {
-		if seen[g.Host] || (!all && !p.started(g)) {
+		if seen[g.Host] || (!all && !p.startsGuest(g)) {
 			continue
 		}
 		seen[g.Host] = true
@@ -226,8 +226,8 @@ func promiseDisks(promises capacity.ThinCommitments, d *Decision, linked bool) {
 // thenApply follows a note about something that a later plan does.
 var thenApply = remediation.Apply.To("then")
 
-// later returns the next step of waiting for something that has no known end.
-func later(text string) remediation.Way { return remediation.Wait(time.Time{}, text) }
+// waitFix returns the next step of waiting for something that has no known end.
+func waitFix(text string) remediation.Way { return remediation.Wait(time.Time{}, text) }
 
 // ToWake returns the fix that gets an unhealthy guest going again with its disk.
 func ToWake(purpose string, g *assess.Guest) remediation.Way {
@@ -237,26 +237,26 @@ func ToWake(purpose string, g *assess.Guest) remediation.Way {
 	return remediation.Restart.To(purpose, g.Name)
 }
 
-// toSeeWhy returns the next step that shows a guest's event log.
-func toSeeWhy(g *assess.Guest) remediation.Way { return remediation.Why.To("to see why", g.Name) }
+// eventLogFix returns the next step that shows a guest's event log.
+func eventLogFix(g *assess.Guest) remediation.Way { return remediation.Why.To("to see why", g.Name) }
 
-// toUndo returns the fix for an interrupted command that has left a guest without its system disk.
-func toUndo(guest string) remediation.Way {
+// undoFix returns the fix for an interrupted command that has left a guest without its system disk.
+func undoFix(guest string) remediation.Way {
 	return remediation.Undo.To("to restore the disk", guest)
 }
 
-// noVM refuses work on a guest that has no VM.
-func noVM() blocker.Reason {
+// explainNoVM refuses work on a guest that has no VM.
+func explainNoVM() blocker.Reason {
 	return blocker.Refused("the guest has no VM").With(remediation.Apply.To("to create it"))
 }
 
-// noCluster refuses work on a cluster that does not exist yet.
-func noCluster() blocker.Reason {
+// explainNoCluster refuses work on a cluster that does not exist yet.
+func explainNoCluster() blocker.Reason {
 	return blocker.Refused("there is no cluster yet").With(remediation.Apply.To("to create it"))
 }
 
-// destroying returns a command with the flags that give up the disks of guests.
-func destroying(w remediation.Way, purpose string, guests ...string) remediation.Way {
+// withDestroyFlags returns a command with the flags that give up the disks of guests.
+func withDestroyFlags(w remediation.Way, purpose string, guests ...string) remediation.Way {
 	w.Purpose = purpose
 	for _, name := range guests {
 		w.Args = append(w.Args[:len(w.Args):len(w.Args)], "--destroy", name)
@@ -264,8 +264,8 @@ func destroying(w remediation.Way, purpose string, guests ...string) remediation
 	return w
 }
 
-// asked returns the command of this plan, as far as it may destroy guests that nobody has named.
-func asked(p *planner) remediation.Way {
+// requestedCommand returns the command of this plan, as far as it may destroy guests that nobody has named.
+func requestedCommand(p *planner) remediation.Way {
 	op := p.Desired.Operation
 	switch {
 	case op.Is(assess.OpRecreateOutdated):

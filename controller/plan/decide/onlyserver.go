@@ -41,7 +41,7 @@ func checkRecreation(p *planner, g *assess.Guest, named bool) (cluster.Removal, 
 	if p.RecreationSnapshot(g) != nil {
 		return l, reason
 	}
-	return l, cmp.Or(p.Cluster.CheckEtcd("recreating the only server"), g.Host.Blocked, checkSnapshotSource(p, g), checkRestoreOnNewVM(p, g), safetyLimit(p, g, true), reason)
+	return l, cmp.Or(p.Cluster.CheckEtcd("recreating the only server"), g.Host.Blocked, checkSnapshotSource(p, g), checkRestoreOnNewVM(p, g), checkSafetyLimit(p, g, true), reason)
 }
 
 // startForSnapshot starts the only server, which an interrupted recreation has left stopped with its disk. The next plan
@@ -60,7 +60,7 @@ func startForSnapshot(p *planner, g *assess.Guest) {
 		return
 	}
 
-	start := p.last(g, func(d *Decision) bool { return d.Kind == Start })
+	start := p.lastDecision(g, func(d *Decision) bool { return d.Kind == Start })
 	if start == nil { // its data disks cannot come back
 		return
 	}
@@ -74,7 +74,7 @@ func startForSnapshot(p *planner, g *assess.Guest) {
 	first.Cause = homelabv1.Cause_CAUSE_ANOTHER_FIRST
 	p.note(g, first)
 	p.note(g, warnOfOutage(p, g))
-	p.confirm(g.Name)
+	p.requireConfirmation(g.Name)
 }
 
 // checkSnapshotSource returns why the only server cannot save the cluster's data now.
@@ -116,7 +116,7 @@ func checkRestoreOnNewVM(p *planner, g *assess.Guest) blocker.Reason {
 		switch {
 		case other.Name == g.Name:
 		case other.Want.IsServer() && p.has(other, Recreate):
-			f.Unknown(only+"%s becomes a server in this plan", other.Name).Offer(later("try again afterwards"))
+			f.Unknown(only+"%s becomes a server in this plan", other.Name).Offer(waitFix("try again afterwards"))
 		case other.HoldsCluster():
 			f.Unknown(only+"%s may still have cluster data", other.Name).Offer(remediation.Apply.To("to repair that guest first"))
 		}
@@ -127,8 +127,8 @@ func checkRestoreOnNewVM(p *planner, g *assess.Guest) blocker.Reason {
 // addServer is the fix that lets a server leave its cluster and join again.
 var addServer = remediation.Edit("guests", "", "add another server first").Then(remediation.Plan)
 
-// pastOnlyServer returns the fix for the only server, which cannot leave its cluster.
-func pastOnlyServer(p *planner, g *assess.Guest) remediation.Way {
+// onlyServerFix returns the fix for the only server, which cannot leave its cluster.
+func onlyServerFix(p *planner, g *assess.Guest) remediation.Way {
 	switch op := p.Desired.Operation; {
 	case op.Deletes(), p.Deletes(g.Name):
 		return remediation.Destroy.To("to destroy all guests")
@@ -161,7 +161,7 @@ func restoreIfOnlyServer(p *planner, d *Decision) {
 	}
 
 	if p.ClusterExists {
-		p.confirm(g.Name)
+		p.requireConfirmation(g.Name)
 	}
 	reason := warnOfOutage(p, g)
 	if d.Destruction.Kept != nil {
@@ -179,7 +179,7 @@ func uncordonOnlyServer(p *planner) {
 
 	g := p.servers[0]
 	before := p.Guest(g.Name)
-	drains := p.last(g, (*Decision).drains) != nil
+	drains := p.lastDecision(g, (*Decision).drains) != nil
 	cordoned := (drains || before.Record.Cordoned) && !p.CordonedByOthers(before)
 	returns := p.has(g, Restore, Undo) && p.joins(g)
 	restoredAlready := p.Desired.Operation.Is(assess.OpRecreateOutdated) && p.OwnCordon(before) && serverInPlace(p) != nil

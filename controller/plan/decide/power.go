@@ -24,11 +24,11 @@ func startIfPossible(p *planner, g *assess.Guest, cause Cause, reason string) {
 		p.block(g, Start, obstacle.After("not started: "))
 		return
 	}
-	wake(p, g, Start, cause, reason)
+	wakeGuest(p, g, Start, cause, reason)
 }
 
-// wake adds a decision of the kind Start, Resume, Reset or RestartK3s.
-func wake(p *planner, g *assess.Guest, kind Kind, cause Cause, reason string) *Decision {
+// wakeGuest adds a decision of the kind Start, Resume, Reset or RestartK3s.
+func wakeGuest(p *planner, g *assess.Guest, kind Kind, cause Cause, reason string) *Decision {
 	return p.add(Decision{Guest: g, Kind: kind, Cause: cause, Reason: reason, Startup: Startup{Starts: true, Boots: kind != RestartK3s && decideBoot(p, g)}})
 }
 
@@ -110,17 +110,17 @@ func startGuest(p *planner, g *assess.Guest) blocker.Reason {
 	case reason.Blocks() && g.Situation != assess.Booted && !followsNAS(p, g):
 		return reason
 	case g.Situation == assess.Paused:
-		wake(p, g, Resume, Requested, requested)
+		wakeGuest(p, g, Resume, Requested, requested)
 	case g.Situation != assess.Stopped:
 	case g.Lacks.Blocks():
 		return g.Lacks
-	case removedFromCluster(p, g).Blocks():
-		return removedFromCluster(p, g)
-	case attachRetained(p, g):
+	case checkStillInCluster(p, g).Blocks():
+		return checkStillInCluster(p, g)
+	case attachRetainedDisks(p, g):
 		if g.Want.Standby() {
 			p.note(g, blocker.Warning("the Spec says state: stopped, so the guest starts but does not join the cluster"))
 		}
-		wake(p, g, Start, Requested, requested)
+		wakeGuest(p, g, Start, Requested, requested)
 	}
 	return blocker.Reason{}
 }
@@ -139,8 +139,8 @@ func stopGuest(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// switchAll stops or starts all guests of the Spec. Package rollout puts them in order.
-func switchAll(p *planner, op assess.Operation) {
+// stopOrStartAll stops or starts all guests of the Spec. Package rollout puts them in order.
+func stopOrStartAll(p *planner, op assess.Operation) {
 	if op.Is(assess.OpStop) {
 		stopAll(p)
 	} else {
@@ -162,8 +162,8 @@ func stopAll(p *planner) {
 		case g.Host.Seen.State == homelabv1.HostState_HOST_STATE_SILENT, g.Situation == assess.Foreign && g.VM == nil:
 			p.block(g, Stop, reason) // it probably is off with its host, or has no VM of ours
 			continue
-		case movedByHA(p, g) != "", !reason.Blocks() && protectionOf(p, g).Blocks():
-			p.block(g, Stop, cmp.Or(reason, protectionOf(p, g)).After("not stopped: "))
+		case movedByHA(p, g) != "", !reason.Blocks() && checkProtection(p, g).Blocks():
+			p.block(g, Stop, cmp.Or(reason, checkProtection(p, g)).After("not stopped: "))
 			protected = append(protected, g)
 			continue
 		case !reason.Blocks():
@@ -177,7 +177,7 @@ func stopAll(p *planner) {
 		stop = append(stop, g)
 	}
 
-	stop = keepNeeded(p, stop, protected)
+	stop = keepNeededRunning(p, stop, protected)
 	if len(stop) == 0 {
 		if len(p.result.Notes) == 0 {
 			p.noteFleet(blocker.Unchanged("no guest is running"))
@@ -192,8 +192,8 @@ func stopAll(p *planner) {
 	p.noteFleet(blocker.Info("the guests remain stopped until the next apply, or until their host boots").With(remediation.Start.To("to start them in order", "--all")))
 }
 
-// keepNeeded leaves those guests running that a protected one needs, or that serve the disks of any VM that keeps running.
-func keepNeeded(p *planner, stop, protected []*assess.Guest) []*assess.Guest {
+// keepNeededRunning leaves those guests running that a protected one needs, or that serve the disks of any VM that keeps running.
+func keepNeededRunning(p *planner, stop, protected []*assess.Guest) []*assess.Guest {
 	keep := func(g *assess.Guest, why string) {
 		p.block(g, Stop, blocker.Refused("not stopped, because "+why).With(remediation.Stop.To("to stop it anyway", g.Name)))
 		stop = slices.DeleteFunc(slices.Clone(stop), func(other *assess.Guest) bool { return other == g })
@@ -237,7 +237,7 @@ func snapshotBeforePause(p *planner) {
 
 // startAll starts the guests that the Spec wants running.
 func startAll(p *planner, op assess.Operation) {
-	for _, g := range nasFirst(p, p.guests) {
+	for _, g := range withNASFirst(p, p.guests) {
 		if !g.Want.Standby() && g.HostInService() {
 			op.Guests = append(op.Guests, g.Name)
 		}
@@ -250,8 +250,8 @@ func startAll(p *planner, op assess.Operation) {
 	}
 }
 
-// nasFirst returns the guests, those first that serve the disks of others.
-func nasFirst(p *planner, guests []*assess.Guest) []*assess.Guest {
+// withNASFirst returns the guests, those first that serve the disks of others.
+func withNASFirst(p *planner, guests []*assess.Guest) []*assess.Guest {
 	serves := map[string]int{}
 	for _, g := range guests {
 		for _, nas := range p.NASOf(g) {
@@ -265,11 +265,11 @@ func nasFirst(p *planner, guests []*assess.Guest) []*assess.Guest {
 func followsNAS(p *planner, g *assess.Guest) bool {
 	op := p.Desired.Operation
 	inOrder := op.Is(assess.OpUndrain) || (op.Is(assess.OpStart) && op.Everyone)
-	return inOrder && slices.ContainsFunc(p.NASOf(g), p.started)
+	return inOrder && slices.ContainsFunc(p.NASOf(g), p.startsGuest)
 }
 
-// storageFrom returns a storage of a guest that is served on its own host, or "".
-func storageFrom(p *planner, g *assess.Guest) string {
+// locallyServedStorage returns a storage of a guest that is served on its own host, or "".
+func locallyServedStorage(p *planner, g *assess.Guest) string {
 	for _, s := range p.ServicesOf(g.Host) {
 		if !s.Unknown && slices.ContainsFunc(s.Users, func(r *assess.Instance) bool { return r.Guest == g }) {
 			return s.Storage

@@ -43,7 +43,7 @@ func Recheck(st *assess.State, s *homelabv1.Step) blocker.Reason {
 	if !reason.Blocks() {
 		reason = recheckOutage(p, g, s)
 	}
-	return doubtWhileSilent(p, g, reason)
+	return unknownWhileUnreachable(p, g, reason)
 }
 
 func recheckReboot(p *planner, s *homelabv1.Step) blocker.Reason {
@@ -53,9 +53,9 @@ func recheckReboot(p *planner, s *homelabv1.Step) blocker.Reason {
 	return recheckOutage(p, nil, s)
 }
 
-// doubtWhileSilent turns a refusal into "unknown" while a running server does not answer, because the others count it as
+// unknownWhileUnreachable turns a refusal into "unknown" while a running server does not answer, because the others count it as
 // a lost vote. What speaks against any change of the VM does not depend on that.
-func doubtWhileSilent(p *planner, g *assess.Guest, reason blocker.Reason) blocker.Reason {
+func unknownWhileUnreachable(p *planner, g *assess.Guest, reason blocker.Reason) blocker.Reason {
 	if reason.Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED || !p.InCluster(g) {
 		return reason
 	}
@@ -77,7 +77,7 @@ func RecheckQuorum(st *assess.State, guest string) blocker.Reason {
 	member := p.EtcdMember(g)
 	switch {
 	case fact.IsNo(p.Cluster.Etcd):
-		return doubtWhileSilent(p, g, blocker.Refused(p.Cluster.Etcd.GetReason()))
+		return unknownWhileUnreachable(p, g, blocker.Refused(p.Cluster.Etcd.GetReason()))
 	case !fact.IsYes(p.Cluster.Etcd):
 		return blocker.Skipped("etcd does not respond" + blocker.Because(p.Cluster.Etcd))
 	case member == nil, member.GetLearner(), p.Cluster.Voters == 1:
@@ -85,7 +85,7 @@ func RecheckQuorum(st *assess.State, guest string) blocker.Reason {
 	}
 
 	if t := p.Cluster.Tally().Down(member); !t.Holds() {
-		return doubtWhileSilent(p, g, blocker.Refused(t.Afterwards()))
+		return unknownWhileUnreachable(p, g, blocker.Refused(t.Afterwards()))
 	}
 	return blocker.Reason{}
 }
@@ -128,7 +128,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 		switch {
 		case op == assess.OpForgetCluster && p.Cluster.Answers():
 			return blocker.Refused("a server of the old cluster is responding again").With(remediation.K3sStatus.To("see"))
-		case !givenUp(p, g):
+		case !isDiscarded(p, g):
 			return checkChangeable(p, g)
 		}
 		_, reason := checkDestruction(p, g, withCluster, true)
@@ -254,7 +254,7 @@ func RecheckLoss(st *assess.State, destroy *homelabv1.Step, moved []string) bloc
 
 	if more := loss.Unlisted(destroy.GetLoss(), l); more != "" {
 		return blocker.Refused(fmt.Sprintf("VM %d now contains data that the plan did not list: %s", g.VMID, more)).With(
-			later("the VM was not destroyed; run the same command again for a new plan"))
+			waitFix("the VM was not destroyed; run the same command again for a new plan"))
 	}
 	return blocker.Reason{}
 }

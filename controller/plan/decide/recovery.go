@@ -23,8 +23,8 @@ func awaitsRejoin(st *assess.State, g *assess.Guest) bool {
 
 func wasNode(g *assess.Guest) bool { return g.Want.IsK3sNode() && g.VM != nil && !g.NeverJoined() }
 
-// untilRejoined is the note about a change that is left to the next apply.
-func untilRejoined(what string) blocker.Reason {
+// explainPendingRejoin is the note about a change that is left to the next apply.
+func explainPendingRejoin(what string) blocker.Reason {
 	return blocker.Info(what + " is postponed until the node has rejoined the cluster").With(thenApply)
 }
 
@@ -39,7 +39,7 @@ func isNewMount(g *assess.Guest, c *homelabv1.Change) bool {
 func postponeNewMounts(p *planner, g *assess.Guest, changes []*homelabv1.Change, tell bool) []*homelabv1.Change {
 	waiting, now := partition(changes, func(c *homelabv1.Change) bool { return awaitsRejoin(p.State, g) && isNewMount(g, c) })
 	if tell && len(waiting) > 0 {
-		p.note(g, untilRejoined(ChangeTexts(waiting)))
+		p.note(g, explainPendingRejoin(ChangeTexts(waiting)))
 	}
 	return now
 }
@@ -52,13 +52,13 @@ func withSurvivorsFirst(p *planner, members []*assess.Guest) []*assess.Guest {
 
 // deferChanges moves the changes that a recovery does not need behind that recovery.
 func deferChanges(p *planner, g *assess.Guest) {
-	comesBack := p.joins(g) || p.started(g) || p.updatesK3s(g)
+	comesBack := p.joins(g) || p.startsGuest(g) || p.updatesK3s(g)
 	if !comesBack || !wasNode(g) || g.Condition.Health == assess.Healthy || p.has(g, Create, Recreate, Undo) {
 		return
 	}
 
 	mounts := takeNewMounts(p, g)
-	if d := p.last(g, func(d *Decision) bool { return d.Kind == Change }); d != nil {
+	if d := p.lastDecision(g, func(d *Decision) bool { return d.Kind == Change }); d != nil {
 		first, later := partition(d.Changes, func(c *homelabv1.Change) bool { return precedesRecovery(p, g, c) })
 		d.Changes = first
 		d.Recovery = BeforeRecovery
@@ -93,7 +93,7 @@ func precedesRecovery(p *planner, g *assess.Guest, c *homelabv1.Change) bool {
 		return slices.Contains(SettingsOf(d.Mounts), diskslot.MountSetting(c.GetSetting()))
 	}
 	switch {
-	case parsed.Is(setting.NIC, setting.Gateway), p.last(g, mountsIt) != nil:
+	case parsed.Is(setting.NIC, setting.Gateway), p.lastDecision(g, mountsIt) != nil:
 		return true
 	case parsed.IsInGuest():
 		return false

@@ -21,7 +21,7 @@ import (
 
 // recreateGuests recreates the guests that need it, as far as that is safe.
 func recreateGuests(p *planner, needs needs) {
-	soaking := stillSoaking(p, needs)
+	soaking := soakingGuest(p, needs)
 	var guests []*assess.Guest
 	for _, g := range p.guests {
 		if needs[g.Name].recreate {
@@ -29,7 +29,7 @@ func recreateGuests(p *planner, needs needs) {
 		}
 	}
 
-	for _, g := range doubtfulFirst(p, guests) {
+	for _, g := range inFailureRiskOrder(p, guests) {
 		named := p.Desired.Destroy[g.Name]
 		l, obstacle := checkDestruction(p, g, forRecreation, named)
 		if obstacle.Blocks() && startInstead(p, g, obstacle) {
@@ -37,17 +37,17 @@ func recreateGuests(p *planner, needs needs) {
 		}
 		obstacle = cmp.Or(obstacle, checkSoakObservable(soaking))
 		if !named {
-			obstacle = cmp.Or(obstacle, backOff(p, g))
+			obstacle = cmp.Or(obstacle, checkBackoff(p, g))
 		}
 
 		switch {
 		case !obstacle.Blocks():
 			cause, reason := recreateReason(p, g)
-			if d := recreate(p, g, l, soaking, cause, reason); cause == Unhealthy && g.Off() && d.Instead.Exists() {
+			if d := addRecreation(p, g, l, soaking, cause, reason); cause == Unhealthy && g.Off() && d.Instead.Exists() {
 				d.Reason += "; " + d.Instead.String()
 			}
 		case g.Condition.Reason == "" && g.Target != nil:
-			needs[g.Name] = stay(p, g, obstacle)
+			needs[g.Name] = refuseMove(p, g, obstacle)
 		default:
 			refuseRecreation(p, g, obstacle)
 		}
@@ -69,8 +69,8 @@ func recreateReason(p *planner, g *assess.Guest) (Cause, string) {
 	return Unhealthy, g.Condition.Text(p.Now)
 }
 
-// recreate adds the recreation of a guest that checkDestruction has allowed. soaking is the result of stillSoaking.
-func recreate(p *planner, g *assess.Guest, l cluster.Removal, soaking *assess.Guest, cause Cause, reason string) *Decision {
+// addRecreation adds the recreation of a guest that checkDestruction has allowed. soaking is the result of soakingGuest.
+func addRecreation(p *planner, g *assess.Guest, l cluster.Removal, soaking *assess.Guest, cause Cause, reason string) *Decision {
 	awaitSoak(p, soaking, Recreate)
 	next := p.Recreated(g)
 	same := "VMID, MACs and uuid"
@@ -88,11 +88,11 @@ func recreate(p *planner, g *assess.Guest, l cluster.Removal, soaking *assess.Gu
 	d := Decision{Guest: g, Kind: Recreate, Cause: cause, Disrupts: StopsVM, Reason: reason, Becomes: next}
 	d.Needs = needs
 	d.Creation = c
-	d.Instead = gentlerWay(p, g)
-	d.Destruction = destruction(p, g, forRecreation)
-	d.Departure = departure(p, g, l, "the old "+l.What()+" must be removed before the new VM joins")
+	d.Instead = alternativeToRecreation(p, g)
+	d.Destruction = decideDestruction(p, g, forRecreation)
+	d.Departure = decideDeparture(p, g, l, "the old "+l.What()+" must be removed before the new VM joins")
 	if len(c.Slots) > 0 || len(next.Disks().Outgoing()) == 0 { // otherwise the placeholder VM gets disks, and stays
-		d.Return = growReturning(p, g, diskReturn(p, next, c.Slots))
+		d.Return = growReturningDisks(p, g, diskReturn(p, next, c.Slots))
 	}
 
 	if !next.Want.Standby() {
@@ -115,8 +115,8 @@ func recreate(p *planner, g *assess.Guest, l cluster.Removal, soaking *assess.Gu
 	return p.add(d)
 }
 
-// gentlerWay returns the command that may make a recreation needless, or the zero Way.
-func gentlerWay(p *planner, g *assess.Guest) remediation.Way {
+// alternativeToRecreation returns the command that may make a recreation needless, or the zero Way.
+func alternativeToRecreation(p *planner, g *assess.Guest) remediation.Way {
 	broken := g.Off() || g.Condition.Health == assess.Unhealthy
 	if !broken || p.LeftWithData(g) || p.MissingSystemDisk(g) != nil {
 		return remediation.Way{}
@@ -133,7 +133,7 @@ func gentlerWay(p *planner, g *assess.Guest) remediation.Way {
 // refuseRecreation says why an unhealthy guest is not recreated, and what a person can do instead.
 func refuseRecreation(p *planner, g *assess.Guest, reason blocker.Reason) {
 	reason = reason.After(g.Condition.Text(p.Now) + "\n")
-	switch until := electionEnds(p, g, reason); {
+	switch until := electionDeadline(p, g, reason); {
 	case !until.IsZero():
 		reason = waitUntil(p, reason.As(blocker.Waiting).And(blocker.Info(fmt.Sprintf("this server may have been the etcd leader; waiting up to %s for a leader election", electionTime))), until)
 	case checkChangeable(p, g).Blocks(), checkDisksUsable(g).Blocks(), p.LeftWithData(g):
@@ -163,9 +163,9 @@ func startInstead(p *planner, g *assess.Guest, reason blocker.Reason) bool {
 	if ways := reason.Ways(); len(ways) > 0 {
 		way = "; " + strings.ReplaceAll(ways[0].String(), "\n", "; ")
 	}
-	if r := nextAttempt(p, g, why, "the VM cannot be recreated now: "+why+way); r.blocked.Blocks() {
+	if r := nextRepair(p, g, why, "the VM cannot be recreated now: "+why+way); r.blocked.Blocks() {
 		p.block(g, Nothing, r.blocked)
-	} else if attachRetained(p, g) {
+	} else if attachRetainedDisks(p, g) {
 		repairInPlace(p, g, r)
 	}
 	return true
@@ -175,9 +175,9 @@ func startInstead(p *planner, g *assess.Guest, reason blocker.Reason) bool {
 // election, and an election may need a second round.
 const electionTime = 20 * time.Second
 
-// electionEnds returns until when the cluster may be electing a new leader after the loss of this server. It returns
+// electionDeadline returns until when the cluster may be electing a new leader after the loss of this server. It returns
 // zero if that cannot be the cause of reason.
-func electionEnds(p *planner, g *assess.Guest, reason blocker.Reason) time.Time {
+func electionDeadline(p *planner, g *assess.Guest, reason blocker.Reason) time.Time {
 	c := g.Condition
 	answers := fact.IsYes(p.Cluster.API) && fact.IsYes(p.Cluster.Etcd)
 	mayElect := g.Want.IsServer() && p.Cluster.Split == "" && !answers
@@ -193,8 +193,8 @@ func electionEnds(p *planner, g *assess.Guest, reason blocker.Reason) time.Time 
 // firstBackOff is the wait after the first recreation that did not help. It doubles with each further one.
 const firstBackOff = 5 * time.Minute
 
-// backOff returns why a guest is not recreated yet, or no longer.
-func backOff(p *planner, g *assess.Guest) blocker.Reason {
+// checkBackoff returns why a guest is not recreated yet, or no longer.
+func checkBackoff(p *planner, g *assess.Guest) blocker.Reason {
 	if reason := assess.Parked(g); reason.Blocks() {
 		return reason
 	}
@@ -228,7 +228,7 @@ func recreateNamed(p *planner, op assess.Operation) {
 // finishRecreation brings up a guest whose old VM is gone already.
 func finishRecreation(p *planner, guest string) {
 	p.policy.only = guest
-	apply(p)
+	decideApply(p)
 }
 
 // recreateGuest recreates a guest, whatever its health. With the policy report, its name must be confirmed.
@@ -236,16 +236,16 @@ func recreateGuest(p *planner, g *assess.Guest) blocker.Reason {
 	if g.Stated == nil {
 		return blocker.Refused("the guest is not in the Spec, so it cannot be recreated").With(remediation.Delete.To("to delete it", g.Name))
 	}
-	soaking := stillSoaking(p, nil)
+	soaking := soakingGuest(p, nil)
 	l, reason := checkRecreation(p, g, true)
-	reason = cmp.Or(reason, refuseOnlyCopy(p, g), checkSoakObservable(soaking), checkGate(p, g))
+	reason = cmp.Or(reason, checkNotOnlyCopy(p, g), checkSoakObservable(soaking), checkMayInterrupt(p, g))
 	if reason.Blocks() {
 		return reason
 	}
 	if g.Policy() == spec.PolicyReport {
-		p.confirm(g.Name)
+		p.requireConfirmation(g.Name)
 	}
-	completeRecreation(p, recreate(p, g, l, soaking, Requested, requested))
+	completeRecreation(p, addRecreation(p, g, l, soaking, Requested, requested))
 	return blocker.Reason{}
 }
 
@@ -253,15 +253,15 @@ func recreateGuest(p *planner, g *assess.Guest) blocker.Reason {
 func completeRecreation(p *planner, d *Decision) {
 	restoreIfOnlyServer(p, d)
 	if needsVerify(p, d.Outcome()) {
-		verify(p, d.Outcome(), Requested)
+		verifyGuest(p, d.Outcome(), Requested)
 	}
 }
 
 // recreateOutdated recreates the guests that wait for a new system disk. Each must pass its verify commands before the next one
 // stops. An interrupted recreation is finished first and alone, because its guest is missing from the cluster.
 func recreateOutdated(p *planner, op assess.Operation) {
-	guests := slices.DeleteFunc(doubtfulFirst(p, p.guests), func(g *assess.Guest) bool { return op.Guest != "" && op.Guest != g.Name })
-	if i := slices.IndexFunc(p.guests, halfRecreated); i >= 0 {
+	guests := slices.DeleteFunc(inFailureRiskOrder(p, p.guests), func(g *assess.Guest) bool { return op.Guest != "" && op.Guest != g.Name })
+	if i := slices.IndexFunc(p.guests, isHalfRecreated); i >= 0 {
 		first := p.guests[i]
 		noteNextInLine(p, guests, first)
 		guests = []*assess.Guest{first}
@@ -279,7 +279,7 @@ func recreateOutdated(p *planner, op assess.Operation) {
 		guests = slices.Concat(guests[:i], guests[i+1:], guests[i:i+1]) // the others leave and join through it
 	}
 
-	soaking := stillSoaking(p, nil)
+	soaking := soakingGuest(p, nil)
 	for _, g := range guests {
 		o := p.Outdated(g)
 		if g.Blocked.Blocks() || !o.Any() {
@@ -287,23 +287,23 @@ func recreateOutdated(p *planner, op assess.Operation) {
 		}
 
 		l, reason := checkRenewal(p, g, o)
-		reason = cmp.Or(reason, checkSoakObservable(soaking), checkGate(p, g))
+		reason = cmp.Or(reason, checkSoakObservable(soaking), checkMayInterrupt(p, g))
 		if reason.Blocks() {
-			p.block(g, Recreate, reason.After(outdatedWords(o)+", but the guest is not recreated: "))
+			p.block(g, Recreate, reason.After(outdatedPrefix(o)+", but the guest is not recreated: "))
 			continue
 		}
-		completeRecreation(p, recreate(p, g, l, soaking, Requested, outdatedText(p, g, o)))
+		completeRecreation(p, addRecreation(p, g, l, soaking, Requested, outdatedText(p, g, o)))
 	}
 
 	for _, g := range guests {
-		if !p.acts(g) && !p.leftAlone(g) {
+		if !p.actsOn(g) && !p.isBlocked(g) {
 			p.block(g, Recreate, explainNotOutdated(p, g))
 		}
 	}
 }
 
-// halfRecreated reports whether a recreation of the guest has begun, and the guest is not back yet.
-func halfRecreated(g *assess.Guest) bool {
+// isHalfRecreated reports whether a recreation of the guest has begun, and the guest is not back yet.
+func isHalfRecreated(g *assess.Guest) bool {
 	health := g.Condition.Health
 	return g.Record.Recreating && health != assess.Healthy && health != assess.Standby
 }
@@ -312,7 +312,7 @@ func halfRecreated(g *assess.Guest) bool {
 func noteNextInLine(p *planner, guests []*assess.Guest, first *assess.Guest) {
 	for _, g := range guests {
 		if o := p.Outdated(g); g != first && o.Any() {
-			reason := blocker.Info(outdatedWords(o) + "; the guest is recreated after " + first.Name + ", whose recreation was interrupted")
+			reason := blocker.Info(outdatedPrefix(o) + "; the guest is recreated after " + first.Name + ", whose recreation was interrupted")
 			reason.Cause = homelabv1.Cause_CAUSE_ANOTHER_FIRST
 			p.note(g, reason)
 			if isOnlyServer(p, g) && p.Desired.Destroy[g.Name] {
@@ -322,8 +322,8 @@ func noteNextInLine(p *planner, guests []*assess.Guest, first *assess.Guest) {
 	}
 }
 
-// outdatedWords begins a sentence about an outdated guest.
-func outdatedWords(o assess.Outdated) string {
+// outdatedPrefix begins a sentence about an outdated guest.
+func outdatedPrefix(o assess.Outdated) string {
 	if len(o.Changes) == 0 {
 		return "the image is outdated"
 	}
@@ -355,7 +355,7 @@ func explainNotOutdated(p *planner, g *assess.Guest) blocker.Reason {
 	case g.Blocked.Blocks():
 		return g.Blocked
 	case g.VM == nil:
-		return noVM().As(blocker.Skipped)
+		return explainNoVM().As(blocker.Skipped)
 	case image == nil:
 		text = "the guest was created without an image"
 	case g.Record.ImageSHA256 == "" && !g.Adopted():
@@ -363,16 +363,16 @@ func explainNotOutdated(p *planner, g *assess.Guest) blocker.Reason {
 	case g.Record.ImageSHA256 == "":
 		text = "the guest was created from an unknown image"
 	case p.Images.Current(image).SHA256 == "":
-		return notFetched(p, g)
+		return explainNotFetched(p, g)
 	case !g.SettingsKnown():
 		text = "the image is up to date, but the guest's original settings are not recorded"
 	}
 	return blocker.Unchanged(text)
 }
 
-// notFetched explains that the guest's image was not fetched from the source in the Spec. If the name stands for a file
+// explainNotFetched explains that the guest's image was not fetched from the source in the Spec. If the name stands for a file
 // that the guest was not created from, hlctl images fetch -f may have brought it. A fetch would undo that.
-func notFetched(p *planner, g *assess.Guest) blocker.Reason {
+func explainNotFetched(p *planner, g *assess.Guest) blocker.Reason {
 	name := g.Want.Image
 	thenAgain := func(w remediation.Way) remediation.Way { return w.Then(remediation.Renew, p.Desired.Operation.On()...) }
 	if known, ok := p.Desired.Images[name]; ok && known.SHA256 != g.Record.ImageSHA256 {
@@ -398,9 +398,9 @@ func checkRenewal(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Remov
 	kind := blocker.Refused
 	switch {
 	case hasNewSource(p, g):
-		return cluster.Removal{}, notFetched(p, g)
+		return cluster.Removal{}, explainNotFetched(p, g)
 	case named:
-		if reason := refuseOnlyCopy(p, g); reason.Blocks() {
+		if reason := checkNotOnlyCopy(p, g); reason.Blocks() {
 			return cluster.Removal{}, reason
 		}
 	case g.Want.Standby():
@@ -411,8 +411,8 @@ func checkRenewal(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Remov
 	case isOnlyServer(p, g):
 		return cluster.Removal{}, blocker.Refused("the only server must be confirmed by name\n" +
 			"Kubernetes pauses while the VM is recreated. The cluster's data is saved in an etcd snapshot, and restored on the new VM.").With(
-			destroying(remediation.Renew.To("", g.Name), "to replace the VM and keep the cluster", g.Name))
-	case oneOfTwo(p, g):
+			withDestroyFlags(remediation.Renew.To("", g.Name), "to replace the VM and keep the cluster", g.Name))
+	case isOneOfTwoServers(p, g):
 		keeps = "this is one of only two servers"
 	case o.Role() != nil:
 		keeps = "the k3s role would change"
@@ -421,11 +421,11 @@ func checkRenewal(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Remov
 	}
 
 	if keeps != "" && !named {
-		return cluster.Removal{}, kind(keeps + ", so the system disk is not replaced").With(destroying(remediation.Renew.To("", g.Name), "to recreate the guest with a new disk", g.Name))
+		return cluster.Removal{}, kind(keeps + ", so the system disk is not replaced").With(withDestroyFlags(remediation.Renew.To("", g.Name), "to recreate the guest with a new disk", g.Name))
 	}
 	l, reason := checkRecreation(p, g, named)
 	if !reason.Blocks() && !named {
-		reason = backOff(p, g)
+		reason = checkBackoff(p, g)
 	}
 	return l, reason
 }

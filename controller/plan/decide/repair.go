@@ -36,7 +36,7 @@ func chooseRepair(p *planner, g *assess.Guest) repair {
 	if r.kind != Start {
 		return r
 	}
-	switch reason := removedFromCluster(p, g); {
+	switch reason := checkStillInCluster(p, g); {
 	case !reason.Blocks():
 		return r
 	case g.Record.Recreating && !g.Restored():
@@ -54,12 +54,12 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 		return repair{kind: Start}
 	case (waitsForMount(g) || resumesMove(p, g)) && !named:
 		return repair{}
-	case c.Health != assess.Unhealthy, g.Situation == assess.Booted && !repairable(c.Signal):
-		return repair{} // joinMembers reports problems of membership
+	case c.Health != assess.Unhealthy, g.Situation == assess.Booted && !isRepairable(c.Signal):
+		return repair{} // joinNodes reports problems of membership
 	case failedFirstBoot(p, g) && named:
 		return repair{kind: Recreate}
 	case failedFirstBoot(p, g):
-		return repair{blocked: refuseFailedBoot(p, g)}
+		return repair{blocked: explainFailedBoot(p, g)}
 	case c.Signal == "", g.Situation == assess.StillBooting && g.Want.IsK3sNode() && p.Spec.K3s != nil && !p.ClusterExists:
 		return repair{} // its boot is awaited
 	}
@@ -68,7 +68,7 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 		return repair{blocked: reason}
 	}
 	if c.Signal == assess.SignalIOError && !named {
-		if reason := awaitRoom(p, g); reason.Blocks() {
+		if reason := awaitFreeSpace(p, g); reason.Blocks() {
 			return repair{blocked: reason}
 		}
 		if g.Attempts(homelabv1.Action_ACTION_RESUME) < assess.MaxAttempts { // the storage failed, not the guest
@@ -78,7 +78,7 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 
 	wasMember := g.Want.IsK3sNode() && (g.Record.Joined || g.WasHealthy())
 	if missed := g.Off() || (g.Hangs() && g.HoldsCluster()); missed && wasMember && p.Quorum.TooFewRun {
-		r := nextAttempt(p, g, "the cluster needs this node", "the cluster needs this node: "+p.Quorum.Text(nil))
+		r := nextRepair(p, g, "the cluster needs this node", "the cluster needs this node: "+p.Quorum.Text(nil))
 		if r.kind != Reset || g.HoldsCluster() { // only a vote is worth a reset
 			return r
 		}
@@ -99,20 +99,20 @@ func repairOrRecreate(p *planner, g *assess.Guest) repair {
 	case recreates && (keeps == "" || !g.Want.IsK3sNode()):
 		return repair{kind: Recreate}
 	case keeps == "":
-		return nextAttempt(p, g, "", "")
-	case awaitsCluster(p, g) && (recreates || nextAttempt(p, g, "", "").kind == Recreate):
+		return nextRepair(p, g, "", "")
+	case awaitsCluster(p, g) && (recreates || nextRepair(p, g, "", "").kind == Recreate):
 		// With a cluster it would not be repaired in place, so a cluster that is only out of sight must not cause that.
-		if other := uncheckedMember(p, g); other != nil {
+		if other := uncheckedNode(p, g); other != nil {
 			return repair{blocked: blocker.Skipped(fmt.Sprintf("%s\ncannot determine whether a cluster exists, because %s could not be checked%s",
 				g.Condition.Text(p.Now), other.Name, blocker.Because(other.Look.GetK3S().GetLooked()))).With(ToWake("to start the existing VM", g))}
 		}
 	}
-	return nextAttempt(p, g, keeps, fmt.Sprintf("not recreated, because %s; %s", keeps, remediation.Recreate.To("to recreate it anyway", g.Name)))
+	return nextRepair(p, g, keeps, fmt.Sprintf("not recreated, because %s; %s", keeps, remediation.Recreate.To("to recreate it anyway", g.Name)))
 }
 
-// uncheckedMember returns another node that may be running k3s unseen, or nil. Nodes that are off or unreachable do not
+// uncheckedNode returns another node that may be running k3s unseen, or nil. Nodes that are off or unreachable do not
 // count, or they would wait for each other.
-func uncheckedMember(p *planner, g *assess.Guest) *assess.Guest {
+func uncheckedNode(p *planner, g *assess.Guest) *assess.Guest {
 	for _, other := range p.Guests {
 		if other == g || !other.Want.IsK3sNode() || !other.MayHaveBooted() {
 			continue
@@ -125,8 +125,8 @@ func uncheckedMember(p *planner, g *assess.Guest) *assess.Guest {
 	return nil
 }
 
-// awaitRoom blocks the repair of a paused guest while one of its storages is full. It would pause again at once.
-func awaitRoom(p *planner, g *assess.Guest) blocker.Reason {
+// awaitFreeSpace blocks the repair of a paused guest while one of its storages is full. It would pause again at once.
+func awaitFreeSpace(p *planner, g *assess.Guest) blocker.Reason {
 	for _, name := range volumeStorages(g.VM) {
 		s := g.Host.Storages[name]
 		writesNeedRoom := s.GetType() != "lvm"
@@ -154,17 +154,17 @@ func checkRepair(p *planner, g *assess.Guest) blocker.Reason {
 	c := g.Condition
 	text := c.Text(p.Now)
 	switch {
-	case !repairable(c.Signal):
-		return withoutRepair(p, g)
-	case k3sStarting(p, g):
+	case !isRepairable(c.Signal):
+		return explainNoRepair(p, g)
+	case isK3sStarting(p, g):
 		return blocker.Waiting("the guest has just booted, and k3s is still starting")
 	case g.Policy() == spec.PolicyReport && !p.Desired.Destroy[g.Name]:
-		return blocker.Refused(text + "; not repaired, because onUnhealthy is report").With(waysByHand(g)...)
+		return blocker.Refused(text + "; not repaired, because onUnhealthy is report").With(manualFixes(g)...)
 	case c.Due:
 		return blocker.Reason{}
 	case g.Host.JustBooted() && !c.OfK3s():
 		return blocker.Skipped(fmt.Sprintf("%s; the host has just booted, so no repair starts before %s", text, c.DueAt.Format(time.TimeOnly))).With(ToWake("to repair it now", g))
-	case c.OfK3s() && escalating(p, g):
+	case c.OfK3s() && isEscalating(p, g):
 		return blocker.Waiting(text + "; k3s may still be starting (timeouts.join)")
 	case c.OfK3s() && !g.K3sDeadAndUntried():
 		return blocker.Skipped(text).With(
@@ -177,9 +177,9 @@ func checkRepair(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Waiting(fmt.Sprintf("%s; repair starts only if this lasts for %s (timeouts.unwellAfter)", text, g.Want.Timeouts.UnwellAfter))
 }
 
-// nextAttempt returns the mildest repair that has not been tried since the guest was last healthy. If keeps gives a
+// nextRepair returns the mildest repair that has not been tried since the guest was last healthy. If keeps gives a
 // reason to keep the system disk, a person must decide about a recreation.
-func nextAttempt(p *planner, g *assess.Guest, keeps, instead string) repair {
+func nextRepair(p *planner, g *assess.Guest, keeps, instead string) repair {
 	c := g.Condition
 	off := g.Situation == assess.Stopped || c.Signal == assess.SignalPaused || c.Signal == assess.SignalIOError
 	qemuSilent := g.VM.GetPower() == homelabv1.Power_POWER_UNSPECIFIED && fact.IsYes(g.VM.GetProcess()) // a reset needs QEMU
@@ -194,7 +194,7 @@ func nextAttempt(p *planner, g *assess.Guest, keeps, instead string) repair {
 			do = homelabv1.Action_ACTION_START
 		}
 		if n := g.Attempts(do); n >= assess.MaxAttempts {
-			return repair{blocked: blocker.Refused(fmt.Sprintf("%s; the guest was started %d times and never became healthy", c.Text(p.Now), n)).With(waysByHand(g)...)}
+			return repair{blocked: blocker.Refused(fmt.Sprintf("%s; the guest was started %d times and never became healthy", c.Text(p.Now), n)).With(manualFixes(g)...)}
 		}
 		return repair{kind: kind, instead: instead}
 	case c.Signal != assess.SignalStopped && g.Attempts(homelabv1.Action_ACTION_RESET) == 0 && !qemuSilent:
@@ -211,13 +211,13 @@ func nextAttempt(p *planner, g *assess.Guest, keeps, instead string) repair {
 		remediation.Restart.To("to stop and start it", g.Name), remediation.Recreate.To("to recreate it with a new system disk", g.Name))}
 }
 
-// waysByHand are the fixes for an unhealthy guest that a person must decide about.
-func waysByHand(g *assess.Guest) []remediation.Way {
-	return []remediation.Way{toSeeWhy(g), ToWake("to try again with the current disk", g), remediation.Recreate.To("to recreate it", g.Name)}
+// manualFixes are the fixes for an unhealthy guest that a person must decide about.
+func manualFixes(g *assess.Guest) []remediation.Way {
+	return []remediation.Way{eventLogFix(g), ToWake("to try again with the current disk", g), remediation.Recreate.To("to recreate it", g.Name)}
 }
 
-// repairable reports whether a signal may lead to a repair.
-func repairable(s assess.Signal) bool {
+// isRepairable reports whether a signal may lead to a repair.
+func isRepairable(s assess.Signal) bool {
 	switch s {
 	case assess.SignalStopped, assess.SignalPaused, assess.SignalIOError, assess.SignalInternalError, assess.SignalPanicked, assess.SignalSilent, assess.SignalK3sDown, assess.SignalNotReady:
 		return true
@@ -225,8 +225,8 @@ func repairable(s assess.Signal) bool {
 	return false
 }
 
-// withoutRepair refuses a signal that has no repair, and says what a person can do about it.
-func withoutRepair(p *planner, g *assess.Guest) blocker.Reason {
+// explainNoRepair refuses a signal that has no repair, and says what a person can do about it.
+func explainNoRepair(p *planner, g *assess.Guest) blocker.Reason {
 	reason := blocker.Refused(g.Condition.Text(p.Now))
 	notRecreated := blocker.Refused(reason.Text + "; this alone does not trigger a recreation")
 	startAgent := remediation.OnHost(g.Host.Name, "start qemu-guest-agent in the guest; to open the console", "qm terminal %d", g.VMID).Then(remediation.Apply)
@@ -239,7 +239,7 @@ func withoutRepair(p *planner, g *assess.Guest) blocker.Reason {
 	case signal == assess.SignalWrongAddress:
 		return notRecreated.With(p.Edit("guests."+g.Name, "check the bridge and guests.%s.networks", g.Name))
 	case signal != assess.SignalSSHRefused:
-		return reason.With(toSeeWhy(g))
+		return reason.With(eventLogFix(g))
 	case g.Record.MovedFrom != "":
 		return reason.And(blocker.Info("Proxmox moved the VM here from " + g.Record.MovedFrom + ", and this host agent has no access to it")).With(startAgent)
 	case g.Look.GetSshWhy() == assess.SSHAuth && !g.NeverBooted():
@@ -251,19 +251,19 @@ func withoutRepair(p *planner, g *assess.Guest) blocker.Reason {
 	return notRecreated.With(remediation.InGuest(g.Name, "to start SSH through the QEMU guest agent", "systemctl restart ssh"), remediation.GuestLogs.To("if that does not help", g.Name))
 }
 
-// k3sStarting reports whether a node booted so recently that its k3s may still come up by itself. An escalation
+// isK3sStarting reports whether a node booted so recently that its k3s may still come up by itself. An escalation
 // waits for the next repair instead, which is due later.
-func k3sStarting(p *planner, g *assess.Guest) bool {
+func isK3sStarting(p *planner, g *assess.Guest) bool {
 	c := g.Condition
 	started := g.Host.Time(g.VM.GetProcessStarted())
 	mayComeUp := c.OfK3s() && !c.Due && !g.K3sDead()
 	justBooted := started.After(g.Record.ReadyAt) && g.ReadyBy().After(p.Now)
-	return mayComeUp && justBooted && !escalating(p, g)
+	return mayComeUp && justBooted && !isEscalating(p, g)
 }
 
-// removedFromCluster refuses to start a stopped server that was removed from the cluster, or whose data is from a backup while
+// checkStillInCluster refuses to start a stopped server that was removed from the cluster, or whose data is from a backup while
 // the cluster may be running.
-func removedFromCluster(p *planner, g *assess.Guest) blocker.Reason {
+func checkStillInCluster(p *planner, g *assess.Guest) blocker.Reason {
 	if g.Restored() && g.HoldsCluster() && p.ClusterExists && !p.Quorum.TooFewRun {
 		return blocker.Refused("not started: this server was restored from a backup, and its old etcd data must not reach the cluster").With(
 			remediation.Apply.To("to rejoin it once the cluster responds"))
@@ -340,7 +340,7 @@ func repairInPlace(p *planner, g *assess.Guest, r repair) {
 		return
 	}
 
-	d := wake(p, g, r.kind, Unhealthy, reason)
+	d := wakeGuest(p, g, r.kind, Unhealthy, reason)
 	if g.Want.IsServer() && fact.IsYes(p.EtcdMember(g).GetHealthy()) { // its vote still counts, so the repair takes it away
 		d.Disrupts = StopsVM
 		d.Rejoin = rejoinReason(p, g)
@@ -371,9 +371,9 @@ func failedFirstBoot(p *planner, g *assess.Guest) bool {
 	return g.Condition.Signal == assess.SignalCloudInit && !g.Adopted() && !g.WasHealthy() && !p.AwaitsRestore(g)
 }
 
-// refuseFailedBoot names the command that recreates all guests whose first boot has failed. A person must confirm that,
+// explainFailedBoot names the command that recreates all guests whose first boot has failed. A person must confirm that,
 // because the guests may be in use.
-func refuseFailedBoot(p *planner, g *assess.Guest) blocker.Reason {
+func explainFailedBoot(p *planner, g *assess.Guest) blocker.Reason {
 	var failed []string
 	for _, other := range p.Guests {
 		if failedFirstBoot(p, other) {
@@ -381,7 +381,7 @@ func refuseFailedBoot(p *planner, g *assess.Guest) blocker.Reason {
 		}
 	}
 
-	args := destroying(remediation.Way{}, "", failed...).Args
+	args := withDestroyFlags(remediation.Way{}, "", failed...).Args
 	if last := p.Desired.Last; last != nil && last.Guests[g.Name] != nil && last.Guests[g.Name].CloudInit != g.Want.CloudInit {
 		args = append(args, "-f", p.Spec.File) // the stored Spec still has the mistake
 	}
@@ -446,18 +446,18 @@ func repairToEscalate(p *planner, g *assess.Guest) *Decision {
 	if g.Policy() != spec.PolicyRepair || g.VM == nil || onlyNeedsStart(p, g) || p.has(g, Recreate) {
 		return nil
 	}
-	d := p.last(g, func(d *Decision) bool { return slices.Contains([]Kind{Start, Resume, Reset, RestartK3s}, d.Kind) })
-	if d != nil || !escalating(p, g) || !g.WasHealthy() || g.Condition.Health == assess.Healthy {
+	d := p.lastDecision(g, func(d *Decision) bool { return slices.Contains([]Kind{Start, Resume, Reset, RestartK3s}, d.Kind) })
+	if d != nil || !isEscalating(p, g) || !g.WasHealthy() || g.Condition.Health == assess.Healthy {
 		return d
 	}
 	return cmp.Or(
-		p.last(g, func(d *Decision) bool { return d.Kind == Boot }),
-		p.last(g, func(d *Decision) bool { return d.Kind == AwaitReady || (d.Kind == Join && d.Joining.Returns) }),
+		p.lastDecision(g, func(d *Decision) bool { return d.Kind == Boot }),
+		p.lastDecision(g, func(d *Decision) bool { return d.Kind == AwaitReady || (d.Kind == Join && d.Joining.Returns) }),
 	)
 }
 
-// escalating reports whether a repair of the guest was tried, and this apply goes on to the next one if it must.
-func escalating(p *planner, g *assess.Guest) bool {
+// isEscalating reports whether a repair of the guest was tried, and this apply goes on to the next one if it must.
+func isEscalating(p *planner, g *assess.Guest) bool {
 	return p.Desired.Escalate && g.Policy() == spec.PolicyRepair && len(g.Record.Attempts) > 0
 }
 
@@ -473,6 +473,6 @@ func announceRecreation(p, worst *planner, g *assess.Guest) bool {
 		p.note(g, reason.As(blocker.Info).After("this apply will not recreate the guest, even if it stays unhealthy: "))
 		return false
 	}
-	recreate(worst, g, l, nil, Unhealthy, "only if the other repairs fail")
+	addRecreation(worst, g, l, nil, Unhealthy, "only if the other repairs fail")
 	return true
 }

@@ -29,7 +29,7 @@ func restartGuests(p *planner, needs needs) {
 	for _, g := range p.guests {
 		n := needs[g.Name]
 		u := updates[g.Name]
-		if needed := n.restart.reason != "" || u.restarts(); !needed || p.started(g) || n.moves() {
+		if needed := n.restart.reason != "" || u.restarts(); !needed || p.startsGuest(g) || n.moves() {
 			continue
 		}
 		if reason := checkRestart(p, g, Restart, n.restart.disruption()); reason.Blocks() {
@@ -45,7 +45,7 @@ func restartGuests(p *planner, needs needs) {
 			upgrades = true
 			warnOfKnownBreaks(p, g)
 		}
-		restart(p, Decision{Guest: g, Kind: Restart, Cause: SpecChanged}, n.restart, u)
+		addRestart(p, Decision{Guest: g, Kind: Restart, Cause: SpecChanged}, n.restart, u)
 	}
 
 	for _, g := range p.guests {
@@ -78,15 +78,15 @@ func postponeAgents(p *planner, needs needs, updates map[string]k3sUpdate) {
 	}
 }
 
-// restart completes and adds a decision that restarts a guest's VM, its k3s, or both. A node's pods move away first.
-func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
+// addRestart completes and adds a decision that restarts a guest's VM, its k3s, or both. A node's pods move away first.
+func addRestart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 	g := d.Guest
 	r := &Restarting{
 		VM:         vm.reason,
 		K3s:        k3s.reason,
 		Takeover:   k3s.takeover,
 		NewAddress: vm.reason != "" && hasOtherAddress(g),
-		DrainVia:   drainVia(p, g),
+		DrainVia:   serverForDrain(p, g),
 		Settings:   d.Cause != Requested,
 
 		KeepsContainers: vm.reason == "" && g.Look.GetK3S().GetKeepsContainers() && k3s.keepsContainers(),
@@ -97,7 +97,7 @@ func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 	awaitRevival(p, &d)
 
 	if k3s.reason != "" {
-		d.Deletes = manifestDeletes(p, g)
+		d.Deletes = objectsDeletedByUpdate(p, g)
 	}
 	if action.Upgrades(k3s.changes) && g.Want.IsServer() {
 		r.SnapshotVia = snapshotBeforeUpgrade(p)
@@ -108,7 +108,7 @@ func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 		d.Boots = decideBoot(p, g)
 	}
 
-	d.PausesCluster = d.PausesCluster || oneOfTwo(p, g)
+	d.PausesCluster = d.PausesCluster || isOneOfTwoServers(p, g)
 	added := p.add(d)
 	if d.Starts {
 		added.Rejoin = rejoinReason(p, d.Outcome())
@@ -148,13 +148,13 @@ func finishRestarts(p *planner, needs needs, updates map[string]k3sUpdate) (soak
 		n := needs[g.Name]
 		_, drained := p.Desired.Drained[g.Want.Host]
 		restarts := n.restart.reason != "" || updates[g.Name].restarts() || n.follow != ""
-		interrupted := restarts || n.recreate || g.Target != nil || p.started(g)
+		interrupted := restarts || n.recreate || g.Target != nil || p.startsGuest(g)
 		staysCordoned := interrupted || drained || g.Condition.Health != assess.Healthy
-		if staysCordoned || p.leftAlone(g) || checkChangeable(p, g).Blocks() {
+		if staysCordoned || p.isBlocked(g) || checkChangeable(p, g).Blocks() {
 			continue
 		}
 
-		if uncordon(p, g, FinishRestart) || fresh {
+		if uncordonLeftover(p, g, FinishRestart) || fresh {
 			soaking = append(soaking, g)
 		}
 	}
@@ -164,7 +164,7 @@ func finishRestarts(p *planner, needs needs, updates map[string]k3sUpdate) (soak
 // restartGuest stops a guest and starts it again. It does not stop a guest that it could not start. A guest that runs
 // is restarted in sequence with the others, and its Node is drained. Guests that are down restart together, because they may make a quorum.
 func restartGuest(p *planner, g *assess.Guest) blocker.Reason {
-	if reason := cmp.Or(checkInterruption(p, g, Restart, StopsVM), removedFromCluster(p, g), checkGate(p, g)); reason.Blocks() {
+	if reason := cmp.Or(checkInterruption(p, g, Restart, StopsVM), checkStillInCluster(p, g), checkMayInterrupt(p, g)); reason.Blocks() {
 		return reason
 	}
 	back, reason := retainedDisks(p, g)
@@ -180,14 +180,14 @@ func restartGuest(p *planner, g *assess.Guest) blocker.Reason {
 
 	clusterDown := p.InCluster(g) && p.Quorum.TooFewRun && (g.HoldsCluster() || findRevivals(p) == nil)
 	if back == nil && !g.IsDown() && !clusterDown {
-		restart(p, Decision{Guest: g, Kind: Restart, Cause: Requested}, restartNeed{reason: requested}, k3sUpdate{})
+		addRestart(p, Decision{Guest: g, Kind: Restart, Cause: Requested}, restartNeed{reason: requested}, k3sUpdate{})
 		return blocker.Reason{}
 	}
 
 	if g.Situation != assess.Stopped {
 		p.add(Decision{Guest: g, Kind: Stop, Cause: Requested, Disrupts: StopsVM, Reason: requested})
 	}
-	attachRetained(p, g)
-	wake(p, g, Start, Requested, requested)
+	attachRetainedDisks(p, g)
+	wakeGuest(p, g, Start, Requested, requested)
 	return blocker.Reason{}
 }

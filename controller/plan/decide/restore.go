@@ -17,8 +17,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// restore gives up the cluster as it is. The next plan creates it again from the data of an etcd snapshot.
-func restore(p *planner, op assess.Operation) {
+// restoreCluster gives up the cluster as it is. The next plan creates it again from the data of an etcd snapshot.
+func restoreCluster(p *planner, op assess.Operation) {
 	snap := op.Snapshot
 	outside := func(g *assess.Guest) bool { return g.Want.IsK3sNode() && !g.Record.Joined }
 	inSecondPart := p.Desired.Cluster.GetRestoring() == snap.GetName() && slices.ContainsFunc(p.guests, outside)
@@ -32,7 +32,7 @@ func restore(p *planner, op assess.Operation) {
 		p.noteFleet(reason)
 		return
 	}
-	if p.Desired.GivenUpFor == "" && p.Cluster.Answers() && !snapshot(p, "of the cluster as it is now, so that you can undo the restore") {
+	if p.Desired.GivenUpFor == "" && p.Cluster.Answers() && !takeSnapshot(p, "of the cluster as it is now, so that you can undo the restore") {
 		return
 	}
 
@@ -47,7 +47,7 @@ func restore(p *planner, op assess.Operation) {
 	warnOfDroppedClaims(p, snap)
 	warnOfOtherCluster(p, op)
 	warnOfAbsentQuorum(p)
-	giveUpCluster(p)
+	discardCluster(p)
 }
 
 // warnOfOtherCluster warns of a snapshot that is not of the Spec's cluster. If another Spec still has its cluster, a person
@@ -60,7 +60,7 @@ func warnOfOtherCluster(p *planner, op assess.Operation) {
 	case op.OtherSpec != "":
 		text += fmt.Sprintf(" of Spec %s, whose cluster still exists\n%s loses its own data, and becomes a copy of %[1]s, with the same keys and workloads", op.OtherSpec, p.Spec.Name)
 		ways = append(ways, remediation.Restore.To("to restore "+op.OtherSpec+" itself instead", snap.GetName()).ForSpec(op.OtherSpec))
-		p.confirm(op.OtherSpec)
+		p.requireConfirmation(op.OtherSpec)
 	case snap.GetCluster() == "" && p.Desired.OfOthers[snap.GetGuest()]:
 		text += ", a guest of another Spec"
 	case !op.OtherCluster:
@@ -110,13 +110,13 @@ func checkRestore(p *planner, snap *homelabv1.Snapshot) blocker.Reason {
 		reason.Cause = homelabv1.Cause_CAUSE_SNAPSHOT_UNUSABLE
 		return reason
 	}
-	if reason := refuseUnlikeSnapshot(p, snap); reason.Blocks() {
+	if reason := checkSettingsMatchSnapshot(p, snap); reason.Blocks() {
 		return reason
 	}
 
 	var f blocker.Reasons
 	for _, g := range p.guests {
-		if !givenUp(p, g) && !nothingToWipe(g) {
+		if !isDiscarded(p, g) && !hasNothingToWipe(g) {
 			f.Add(cmp.Or(p.CheckDeclared(g), p.CheckReproducible(g, assess.SameDisk)))
 		}
 	}
@@ -147,7 +147,7 @@ func checkSnapshotVersion(p *planner, snap *homelabv1.Snapshot) blocker.Reason {
 // passed this check, so only a server that is known to run stops it.
 func checkUnmanagedStopped(p *planner) blocker.Reason {
 	var lines []string
-	despite := asked(p)
+	despite := requestedCommand(p)
 	despite.Purpose = "or, if you are sure that k3s is stopped there"
 	for _, v := range p.UnmanagedVoters() {
 		name := v.Name + assess.InBrackets(v.Address)
@@ -170,10 +170,10 @@ func checkUnmanagedStopped(p *planner) blocker.Reason {
 	return reason.With(remediation.Manual("adopt these servers, or stop and disable k3s on them"), despite)
 }
 
-// refuseUnlikeSnapshot refuses settings that no cluster can change and that differ from the snapshot's. The servers show what
+// checkSettingsMatchSnapshot refuses settings that no cluster can change and that differ from the snapshot's. The servers show what
 // those were, unless the snapshot is older than their cluster. A server that keeps its disk also keeps the settings that the Spec
 // lacks, so those matter only if another server gets a new disk.
-func refuseUnlikeSnapshot(p *planner, snap *homelabv1.Snapshot) (reason blocker.Reason) {
+func checkSettingsMatchSnapshot(p *planner, snap *homelabv1.Snapshot) (reason blocker.Reason) {
 	if created, err := time.Parse(time.RFC3339, p.Desired.Cluster.GetCreated()); err == nil && snap.GetAt().AsTime().Before(created) {
 		return reason
 	}
@@ -195,7 +195,7 @@ func refuseUnlikeSnapshot(p *planner, snap *homelabv1.Snapshot) (reason blocker.
 		case i < 0:
 			return blocker.Reason{}
 		default:
-			reason = refuseSetting(p, comparedServer{name: s.Name, foreign: true}, differ[i])
+			reason = explainSettingMismatch(p, comparedServer{name: s.Name, foreign: true}, differ[i])
 		}
 	}
 	return reason

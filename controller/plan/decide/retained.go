@@ -21,9 +21,9 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// attachRetained brings back the data disks that are still in the guest's placeholder VM. It reports whether the guest may be
+// attachRetainedDisks brings back the data disks that are still in the guest's placeholder VM. It reports whether the guest may be
 // started afterwards, and says why not.
-func attachRetained(p *planner, g *assess.Guest) bool {
+func attachRetainedDisks(p *planner, g *assess.Guest) bool {
 	back, reason := retainedDisks(p, g)
 	switch {
 	case reason.Blocks():
@@ -36,12 +36,12 @@ func attachRetained(p *planner, g *assess.Guest) bool {
 
 // retainedDisks returns the disks that the guest must get back before it runs, or why it cannot get them.
 func retainedDisks(p *planner, g *assess.Guest) (*DiskReturn, blocker.Reason) {
-	if reason := refuseWithoutSystemDisk(p, g); reason.Blocks() {
+	if reason := checkHasSystemDisk(p, g); reason.Blocks() {
 		return nil, reason
 	}
 
 	disks := g.Disks()
-	if reason := cmp.Or(checkRetainedElsewhere(g, disks.Expected()), refuseStranded(p, g)); reason.Blocks() {
+	if reason := cmp.Or(checkRetainedElsewhere(g, disks.Expected()), checkStrandedVolumes(p, g)); reason.Blocks() {
 		return nil, reason
 	}
 
@@ -50,20 +50,20 @@ func retainedDisks(p *planner, g *assess.Guest) (*DiskReturn, blocker.Reason) {
 	if !lacks && !disks.HolderEmpty() && len(g.Holders) < 2 {
 		return nil, blocker.Reason{}
 	}
-	if reason := cmp.Or(checkPlaceholder(p, g), checkChangeable(p, g), runsWithoutDisks(g)); reason.Blocks() {
+	if reason := cmp.Or(checkPlaceholder(p, g), checkChangeable(p, g), checkNotRunningWithoutDisks(g)); reason.Blocks() {
 		return nil, reason
 	}
 	return diskReturn(p, g, disks.Waiting()), blocker.Reason{}
 }
 
-// refuseWithoutSystemDisk refuses to start a VM whose system disk is retained, or was not in its backup.
-func refuseWithoutSystemDisk(p *planner, g *assess.Guest) blocker.Reason {
+// checkHasSystemDisk refuses to start a VM whose system disk is retained, or was not in its backup.
+func checkHasSystemDisk(p *planner, g *assess.Guest) blocker.Reason {
 	if g.Restored() && !g.Adopted() && !assess.DiskIn(g.VM.GetDisks(), diskslot.System) {
 		return blocker.Refused("the VM was restored from a backup that lacks the system disk").With(
 			remediation.Recreate.To("to keep the restored data disks, with a new system disk", g.Name))
 	}
 	if k := p.MissingSystemDisk(g); k != nil {
-		return blocker.Refused(fmt.Sprintf("an interrupted command left the system disk in VM %d", k.VM.GetVmid())).With(toUndo(g.Name))
+		return blocker.Refused(fmt.Sprintf("an interrupted command left the system disk in VM %d", k.VM.GetVmid())).With(undoFix(g.Name))
 	}
 	return blocker.Reason{}
 }
@@ -77,13 +77,13 @@ func diskReturn(p *planner, g *assess.Guest, slots []string) *DiskReturn {
 	return &DiskReturn{Holder: p.capacity.VMIDs.Holder(g), Slots: slots}
 }
 
-// growReturning lets an apply grow the disks that a new VM gets back. g is the guest before that.
-func growReturning(p *planner, g *assess.Guest, r *DiskReturn) *DiskReturn {
+// growReturningDisks lets an apply grow the disks that a new VM gets back. g is the guest before that.
+func growReturningDisks(p *planner, g *assess.Guest, r *DiskReturn) *DiskReturn {
 	if r == nil || p.Desired.Operation != nil || p.policy.omits(SpecChanged) {
 		return r
 	}
 	for _, slot := range r.Slots {
-		r.Growth = append(r.Growth, growth(g, cmp.Or(assess.DiskAt(g.Disks().InHolder(), slot), assess.DiskAt(g.VM.GetDisks(), slot)))...)
+		r.Growth = append(r.Growth, diskGrowth(g, cmp.Or(assess.DiskAt(g.Disks().InHolder(), slot), assess.DiskAt(g.VM.GetDisks(), slot)))...)
 	}
 	return r
 }
@@ -102,18 +102,18 @@ func checkRetainedElsewhere(g *assess.Guest, slots []string) blocker.Reason {
 			case !assess.DiskIn(place.VM.GetDisks(), slot):
 			case place.Host != g.Want.Host:
 				return blocker.Refused(fmt.Sprintf("data disk %s is in placeholder VM %d on %s, but the Spec places the guest on %s", slot, place.VM.GetVmid(), place.Host, g.Want.Host)).With(
-					remediation.OnHost(place.Host, "to migrate the disk", "qm migrate %d %s", place.VM.GetVmid(), g.Want.Host), otherSlot(g))
+					remediation.OnHost(place.Host, "to migrate the disk", "qm migrate %d %s", place.VM.GetVmid(), g.Want.Host), otherSlotFix(g))
 			default:
 				return blocker.Refused(fmt.Sprintf("data disk %s is in placeholder VM %d, under the guest's previous name", slot, place.VM.GetVmid())).With(
-					remediation.OnHost(place.Host, "to attach it", "qm disk move %d %s --target-vmid %d", place.VM.GetVmid(), slot, g.VMID), otherSlot(g))
+					remediation.OnHost(place.Host, "to attach it", "qm disk move %d %s --target-vmid %d", place.VM.GetVmid(), slot, g.VMID), otherSlotFix(g))
 			}
 		}
 	}
 	return blocker.Reason{}
 }
 
-// otherSlot returns the fix that adds an empty data disk beside an old one.
-func otherSlot(g *assess.Guest) remediation.Way {
+// otherSlotFix returns the fix that adds an empty data disk beside an old one.
+func otherSlotFix(g *assess.Guest) remediation.Way {
 	key := "guests." + g.Name + ".dataDisks"
 	return remediation.Edit(key, "", "for an empty disk, choose another slot in "+key)
 }
@@ -155,8 +155,8 @@ func checkPlaceholder(p *planner, g *assess.Guest) blocker.Reason {
 	return f.Reason()
 }
 
-// missingDisks refuses to create a guest with empty data disks while its old ones are not found.
-func missingDisks(g *assess.Guest) blocker.Reason {
+// checkOldDisksFound refuses to create a guest with empty data disks while its old ones are not found.
+func checkOldDisksFound(g *assess.Guest) blocker.Reason {
 	if g.HadNoData() {
 		return blocker.Reason{}
 	}
@@ -190,17 +190,17 @@ func refuseLostDisks(p *planner, g *assess.Guest) {
 	if g.Blocked.Blocks() || len(g.Disks().Lacking()) == 0 {
 		return
 	}
-	if p.has(g, Create, Recreate) || p.blockedAt(g, Recreate).Blocks() || !covers(p, g) {
+	if p.has(g, Create, Recreate) || p.blockReason(g, Recreate).Blocks() || !coversGuest(p, g) {
 		return
 	}
 	for _, slot := range lostSlots(g) {
 		p.block(g, Attach, blocker.Refused(fmt.Sprintf("data disk %[1]s is missing from VM %[2]d, and is not replaced by an empty disk", slot, g.VMID)).With(
-			remediation.Orphans.To("to look for the volume").FollowedBy(remediation.OnHost(g.Host.Name, "to attach the volume (use the VMID in its name)", "qm set VMID --%s VOLUME", slot)), otherSlot(g)))
+			remediation.Orphans.To("to look for the volume").FollowedBy(remediation.OnHost(g.Host.Name, "to attach the volume (use the VMID in its name)", "qm set VMID --%s VOLUME", slot)), otherSlotFix(g)))
 	}
 }
 
-// refuseStranded refuses a stopped guest whose configuration may name a volume that an interrupted move has renamed.
-func refuseStranded(p *planner, g *assess.Guest) blocker.Reason {
+// checkStrandedVolumes refuses a stopped guest whose configuration may name a volume that an interrupted move has renamed.
+func checkStrandedVolumes(p *planner, g *assess.Guest) blocker.Reason {
 	refuse := func(vm *homelabv1.VirtualMachine, slot string) blocker.Reason {
 		giveBack := remediation.OnHost(g.Host.Name, "if pvesm list no longer shows the guest's "+slot, "qm set %d --%s VOLUME; qm set %d --delete %[2]s", vm.GetVmid(), slot, g.VMID)
 		return blocker.Refused(strandedText(vm)).With(remediation.Orphans.To("to see the volume").FollowedBy(giveBack), remediation.Manual("if the volume belongs to another VM, reassign it in Proxmox"))
@@ -226,8 +226,8 @@ func strandedText(vm *homelabv1.VirtualMachine) string {
 	return fmt.Sprintf("an orphaned volume with VMID %d may be this guest's disk, because a move to that VM was interrupted", vm.GetVmid())
 }
 
-// runsWithoutDisks refuses to attach disks to a running VM.
-func runsWithoutDisks(g *assess.Guest) blocker.Reason {
+// checkNotRunningWithoutDisks refuses to attach disks to a running VM.
+func checkNotRunningWithoutDisks(g *assess.Guest) blocker.Reason {
 	if !g.Disks().Missed() {
 		return blocker.Reason{}
 	}
@@ -235,9 +235,9 @@ func runsWithoutDisks(g *assess.Guest) blocker.Reason {
 		remediation.Stop.To("first stop the guest", g.Name).Then(remediation.Apply))
 }
 
-// noteDetached warns that a new data disk is empty while the guest's placeholder VM has a detached disk. That may be the old
+// noteDetachedDisks warns that a new data disk is empty while the guest's placeholder VM has a detached disk. That may be the old
 // one, but nothing records its slot.
-func noteDetached(p *planner, g *assess.Guest, slot string) {
+func noteDetachedDisks(p *planner, g *assess.Guest, slot string) {
 	for _, place := range g.Holders {
 		for _, v := range place.VM.GetVolumes() {
 			if parse.Unused(v.GetSlot()) {
@@ -248,11 +248,11 @@ func noteDetached(p *planner, g *assess.Guest, slot string) {
 	}
 }
 
-// keepSystemDisk returns where the system disk of a VM that is destroyed is retained, or nil with a note that says why not.
+// retainSystemDisk returns where the system disk of a VM that is destroyed is retained, or nil with a note that says why not.
 //
 // While an older disk is still retained, two kinds are not: the disk of a guest that was never healthy, which has no
 // data, and a disk that heal replaces, which could fill the storage while nobody watches.
-func keepSystemDisk(p *planner, g *assess.Guest, what purpose) (kept *homelabv1.KeptDisk, rollbackVMUUID string) {
+func retainSystemDisk(p *planner, g *assess.Guest, what purpose) (kept *homelabv1.KeptDisk, rollbackVMUUID string) {
 	if g.Want.Keep == 0 || !g.Host.Obs.GetKeepsDisks() || g.NeverBooted() || p.Desired.Operation.KeepsNothing() {
 		return nil, ""
 	}
@@ -260,7 +260,7 @@ func keepSystemDisk(p *planner, g *assess.Guest, what purpose) (kept *homelabv1.
 		return k.Describe(), k.VM.GetUuid()
 	}
 
-	why := cmp.Or(olderDiskKept(p, g), whyImmovable(g))
+	why := cmp.Or(olderRetainedDisk(p, g), whyImmovable(g))
 	if why == "" && what == forRecreation {
 		why = p.capacity.ReserveBeside(g, g.Disks().System())
 	}
@@ -273,8 +273,8 @@ func keepSystemDisk(p *planner, g *assess.Guest, what purpose) (kept *homelabv1.
 	return kept, ""
 }
 
-// olderDiskKept names the retained disk that takes precedence over the present one, or returns "".
-func olderDiskKept(p *planner, g *assess.Guest) string {
+// olderRetainedDisk names the retained disk that takes precedence over the present one, or returns "".
+func olderRetainedDisk(p *planner, g *assess.Guest) string {
 	if !p.policy.heal && !g.Record.ReadyAt.IsZero() {
 		return ""
 	}
@@ -323,8 +323,8 @@ func chooseRollbackDiskVM(p *planner, g *assess.Guest) (kept *homelabv1.KeptDisk
 	return kept, ""
 }
 
-// freeKeptDisks destroys the retained system disks whose time is over.
-func freeKeptDisks(p *planner) {
+// freeRetainedDisks destroys the retained system disks whose time is over.
+func freeRetainedDisks(p *planner) {
 	if p.policy.omits(Cleanup) {
 		return
 	}
@@ -335,15 +335,15 @@ func freeKeptDisks(p *planner) {
 		if k.Until.After(p.Now) || inUse || p.Fleet.Hosts[k.Host].Blocked.Blocks() {
 			continue
 		}
-		if needsKept(p, k) || p.Stranded(k.Host, vm) || p.Desired.OfOthers[k.Kept.Guest] {
+		if needsRetainedDisk(p, k) || p.Stranded(k.Host, vm) || p.Desired.OfOthers[k.Kept.Guest] {
 			continue
 		}
 
 		if _, why := p.HoldOn(k); why != "" {
-			keepUnlessNamed(p, k, why)
+			retainUnlessNamed(p, k, why)
 			continue
 		}
-		if more := besideSystemDisk(vm); more != "" {
+		if more := describeExtraDisks(vm); more != "" {
 			p.noteHost(k.Host, blocker.Info(fmt.Sprintf("the old system disk of %s is not deleted, because VM %d also contains %s",
 				k.Kept.Guest, vm.GetVmid(), more)).With(remediation.Manual("move the extra data to another VM in Proxmox").Then(remediation.Apply)))
 			continue
@@ -352,19 +352,19 @@ func freeKeptDisks(p *planner) {
 	}
 }
 
-// keepUnlessNamed says why an expired disk stays, or destroys it if a person has named its guest.
-func keepUnlessNamed(p *planner, k assess.KeptDisk, why string) {
+// retainUnlessNamed says why an expired disk stays, or destroys it if a person has named its guest.
+func retainUnlessNamed(p *planner, k assess.KeptDisk, why string) {
 	guest := k.Kept.Guest
 	if p.Desired.Destroy[guest] {
-		freeKeptNow(p, k)
+		freeRetainedDiskNow(p, k)
 		return
 	}
 	p.noteOn(guest, k.Host, blocker.Info(fmt.Sprintf("the old system disk in VM %d has expired, but is not deleted: %s", k.VM.GetVmid(), why)).With(
 		remediation.ClearOrphans.To("to delete the disk", fmt.Sprint(k.VM.GetVmid()), "--destroy", guest)))
 }
 
-// needsKept reports whether the VM of a retained disk's guest has no system disk. The guest may have a new name by now.
-func needsKept(p *planner, k assess.KeptDisk) bool {
+// needsRetainedDisk reports whether the VM of a retained disk's guest has no system disk. The guest may have a new name by now.
+func needsRetainedDisk(p *planner, k assess.KeptDisk) bool {
 	if p.NeedsKept(k) {
 		return true
 	}
@@ -373,8 +373,8 @@ func needsKept(p *planner, k assess.KeptDisk) bool {
 	})
 }
 
-// freeNamed destroys the one VM with retained disks that a person names by its VMID.
-func freeNamed(p *planner, op assess.Operation) {
+// freeNamedPlaceholder destroys the one VM with retained disks that a person names by its VMID.
+func freeNamedPlaceholder(p *planner, op assess.Operation) {
 	named := func(host string, vm *homelabv1.VirtualMachine) bool {
 		return vm.GetVmid() == op.VMID && (op.Host == "" || op.Host == host)
 	}
@@ -391,9 +391,9 @@ func freeNamed(p *planner, op assess.Operation) {
 	case len(kept) == 1:
 		k := kept[0]
 		if p.NeedsKept(k) {
-			p.noteOn(k.Kept.Guest, k.Host, blocker.Refused("an interrupted command left the guest's VM without a system disk").With(toUndo(k.Kept.Guest)))
-		} else if freeKeptNow(p, k) != nil {
-			p.confirm(k.Kept.Guest)
+			p.noteOn(k.Kept.Guest, k.Host, blocker.Refused("an interrupted command left the guest's VM without a system disk").With(undoFix(k.Kept.Guest)))
+		} else if freeRetainedDiskNow(p, k) != nil {
+			p.requireConfirmation(k.Kept.Guest)
 		}
 	default:
 		h := placeholders[0]
@@ -401,7 +401,7 @@ func freeNamed(p *planner, op assess.Operation) {
 			p.noteOn(h.Guest, h.Host, blocker.Refused(fmt.Sprintf("VM %d retains a data disk that is still in the Spec", op.VMID)).With(
 				p.Edit("guests."+h.Guest+".dataDisks", "to destroy the disk, first remove it from guests.%s.dataDisks", h.Guest).Then(remediation.Apply)))
 		} else if freePlaceholder(p, h) != nil {
-			p.confirm(h.Guest)
+			p.requireConfirmation(h.Guest)
 		}
 	}
 }
@@ -419,11 +419,11 @@ func checkFreeable(p *planner, h *inventory.Host, vm *homelabv1.VirtualMachine) 
 	return cmp.Or(h.Blocked, p.Guard(h.Name, vm))
 }
 
-// freeKeptNow destroys a retained system disk before its time. It returns nil, with a note, if it does not.
-func freeKeptNow(p *planner, k assess.KeptDisk) *Decision {
+// freeRetainedDiskNow destroys a retained system disk before its time. It returns nil, with a note, if it does not.
+func freeRetainedDiskNow(p *planner, k assess.KeptDisk) *Decision {
 	h := p.Fleet.Hosts[k.Host]
 	reason := checkFreeable(p, h, k.VM)
-	switch more := besideSystemDisk(k.VM); {
+	switch more := describeExtraDisks(k.VM); {
 	case more != "":
 		reason = cmp.Or(reason, blocker.Refused(fmt.Sprintf("VM %d also contains %s", k.VM.GetVmid(), more)).With(remediation.Manual("move the extra data to another VM in Proxmox")))
 	case !h.Obs.GetSweeps() && k.Until.After(p.Now):

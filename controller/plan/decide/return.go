@@ -15,9 +15,9 @@ func returnToService(p *planner, op assess.Operation) {
 	for _, name := range op.On() {
 		switch g := p.Guest(name); {
 		case g == nil || g.Host == nil:
-			p.noteOn(name, "", noSuchGuest(p, name))
+			p.noteOn(name, "", explainUnknownGuest(p, name))
 		case g.Blocked.Blocks() || g.VM == nil:
-			p.block(g, Start, cmp.Or(g.Blocked, noVM()))
+			p.block(g, Start, cmp.Or(g.Blocked, explainNoVM()))
 		case hasLeftCluster(p, g):
 			p.block(g, Start, blocker.Refused("the node is no longer in the cluster"))
 		default:
@@ -39,7 +39,7 @@ func returnGuests(p *planner, guests []*assess.Guest) {
 	for _, g := range guests {
 		switch {
 		case g.Situation == assess.Stopped:
-			if attachRetained(p, g) {
+			if attachRetainedDisks(p, g) {
 				startIfPossible(p, g, Interrupted, "the restart was interrupted")
 			}
 		case g.Situation == assess.StillBooting:
@@ -49,12 +49,12 @@ func returnGuests(p *planner, guests []*assess.Guest) {
 		case checkStart(p, g).Blocks():
 			p.block(g, Start, checkStart(p, g))
 		case g.Record.Joined && g.K3sDead() && !p.Desired.Operation.Is(assess.OpUpdate):
-			wake(p, g, RestartK3s, Interrupted, "the node stays in the cluster")
+			wakeGuest(p, g, RestartK3s, Interrupted, "the node stays in the cluster")
 		}
 	}
 
 	for _, g := range guests { // after all starts, because together they may make a quorum
-		if !p.leftAlone(g) {
+		if !p.isBlocked(g) {
 			awaitReady(p, g)
 		}
 	}
@@ -66,7 +66,7 @@ func findRevivals(p *planner) (revivals []*Decision) {
 		return nil
 	}
 	for _, s := range p.servers {
-		d := p.last(s, func(d *Decision) bool { return slices.Contains([]Kind{Start, Resume, Reset, RestartK3s}, d.Kind) })
+		d := p.lastDecision(s, func(d *Decision) bool { return slices.Contains([]Kind{Start, Resume, Reset, RestartK3s}, d.Kind) })
 		if d != nil && rejoinReason(p, s) != "" {
 			revivals = append(revivals, d)
 		}

@@ -30,7 +30,7 @@ func (v verdict) pausesCluster() bool {
 	return slices.ContainsFunc(v.accepted, func(r assess.Risk) bool { return r.Hazard == assess.ClusterPause || r.Hazard == assess.EtcdQuorum })
 }
 
-func judge(p *planner, d *Decision, down assess.Shutdown) verdict {
+func judgeOutage(p *planner, d *Decision, down assess.Shutdown) verdict {
 	var v verdict
 	var against blocker.Reasons
 	for _, r := range p.OutageOf(down) {
@@ -54,12 +54,12 @@ func judge(p *planner, d *Decision, down assess.Shutdown) verdict {
 
 // checkOutage returns why the ledger would not admit a decision.
 func checkOutage(p *planner, d Decision) blocker.Reason {
-	return judge(p, &d, shutdownOf(p, &d)).blocked
+	return judgeOutage(p, &d, shutdownOf(p, &d)).blocked
 }
 
 // checkHostOutage judges the shutdown of a host as a whole, and adds its warnings to the plan.
 func checkHostOutage(p *planner, down assess.Shutdown) verdict {
-	v := judge(p, &Decision{}, down)
+	v := judgeOutage(p, &Decision{}, down)
 	if v.blocked.Blocks() {
 		return v
 	}
@@ -82,7 +82,7 @@ func admitOutage(p *planner, d *Decision) blocker.Reason {
 	}
 
 	down := shutdownOf(p, d)
-	v := judge(p, d, down)
+	v := judgeOutage(p, d, down)
 	if v.blocked.Blocks() {
 		return v.blocked
 	}
@@ -110,7 +110,7 @@ func skipsDrain(p *planner, d *Decision) bool {
 	if d.Guest == nil || p.Cluster.HasQuorum() {
 		return false
 	}
-	return p.InCluster(d.Guest) && !d.Guest.IsDown() && drainVia(p, d.Guest) == nil
+	return p.InCluster(d.Guest) && !d.Guest.IsDown() && serverForDrain(p, d.Guest) == nil
 }
 
 // shutdownOf returns what a decision takes down.
@@ -163,7 +163,7 @@ func recheckOutage(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reaso
 	}
 
 	const replan = "\nthis has changed since the plan was made; run the command again for a new plan"
-	if planned.GetSkipsDrain() && !g.IsDown() && drainVia(p, g) != nil {
+	if planned.GetSkipsDrain() && !g.IsDown() && serverForDrain(p, g) != nil {
 		return blocker.Refused("Kubernetes is available again, so " + g.Name + " must be drained first" + replan)
 	}
 
@@ -288,7 +288,7 @@ func fixesFor(p *planner, d *Decision, r assess.Risk) []remediation.Way {
 	case by == hostReboot && r.Hazard == assess.EtcdQuorum:
 		return []remediation.Way{remediation.Status.To("first repair the cluster; to see how")}
 	case by == hostReboot && r.Hazard == assess.CannotStart:
-		return []remediation.Way{toInsist(p, p.Fleet.Hosts[op.Host], "or, to accept that the guest stays off", r.Subject)}
+		return []remediation.Way{overrideFix(p, p.Fleet.Hosts[op.Host], "or, to accept that the guest stays off", r.Subject)}
 	case r.Subject == "", r.Hazard == assess.CannotStart:
 		return nil
 	}
@@ -302,7 +302,7 @@ func fixesFor(p *planner, d *Decision, r assess.Risk) []remediation.Way {
 
 	switch {
 	case by == hostDrain, by == hostReboot:
-		return []remediation.Way{fix, toInsist(p, p.Fleet.Hosts[op.Host], purpose, r.Subject)}
+		return []remediation.Way{fix, overrideFix(p, p.Fleet.Hosts[op.Host], purpose, r.Subject)}
 	case d.Kind == Restart:
 		return []remediation.Way{fix, remediation.Restart.To(purpose, d.Guest.Name)}
 	case d.Kind == Install:
@@ -357,7 +357,7 @@ func volumeStorages(vm *homelabv1.VirtualMachine) []string {
 
 // checkInterruption returns why a guest must not be down for a moment, for a decision of that kind.
 func checkInterruption(p *planner, g *assess.Guest, kind Kind, disrupts Disruption) blocker.Reason {
-	if p.demoted != "" && p.HealthyVoter(g) && !oneOfTwo(p, g) {
+	if p.demoted != "" && p.HealthyVoter(g) && !isOneOfTwoServers(p, g) {
 		if _, reason := checkLeave(p, g); reason.Blocks() {
 			return reason
 		}
@@ -370,9 +370,9 @@ func hasPendingAddress(g *assess.Guest) bool {
 	return len(g.Want.NICs) > 0 && change.NextAddress(g.Record.Inside, 0, g.Want.NICs[0].Address) != ""
 }
 
-// refusePendingAddresses refuses to stop servers that would start with new addresses, if the others have no quorum
+// checkPendingAddresses refuses to stop servers that would start with new addresses, if the others have no quorum
 // to learn those. The cluster would not come back with their host.
-func refusePendingAddresses(p *planner, stop []*assess.Guest) blocker.Reason {
+func checkPendingAddresses(p *planner, stop []*assess.Guest) blocker.Reason {
 	moving := slices.DeleteFunc(slices.Clone(stop), func(g *assess.Guest) bool { return !g.HoldsCluster() || !hasPendingAddress(g) })
 	if len(moving) == 0 || len(p.Quorum.Voters) < 2 || p.Quorum.SurelyLost() {
 		return blocker.Reason{}
@@ -395,7 +395,7 @@ func refusePendingAddresses(p *planner, stop []*assess.Guest) blocker.Reason {
 
 // checkRestart is checkInterruption for a restart that nobody asked for by name. The guest must also be reachable.
 func checkRestart(p *planner, g *assess.Guest, kind Kind, disrupts Disruption) blocker.Reason {
-	if !reachable(p, g) {
+	if !isReachable(p, g) {
 		return blocker.Skipped("the guest has not booted" + blocker.Because(g.Look.GetBooted()))
 	}
 	if reason := p.Cluster.MayWrite(); reason.Blocks() && p.InCluster(g) {
@@ -404,12 +404,12 @@ func checkRestart(p *planner, g *assess.Guest, kind Kind, disrupts Disruption) b
 	if reason := checkChangeable(p, g); reason.Blocks() {
 		return reason
 	}
-	return cmp.Or(checkDisksUsable(g), checkInterruption(p, g, kind, disrupts), checkGate(p, g))
+	return cmp.Or(checkDisksUsable(g), checkInterruption(p, g, kind, disrupts), checkMayInterrupt(p, g))
 }
 
-// reachable reports whether the agent can change settings in a guest: it has booted, or only its address is wrong
+// isReachable reports whether the agent can change settings in a guest: it has booted, or only its address is wrong
 // and its guest agent answers.
-func reachable(p *planner, g *assess.Guest) bool {
+func isReachable(p *planner, g *assess.Guest) bool {
 	if g.Situation != assess.StillBooting {
 		return g.Situation == assess.Booted
 	}

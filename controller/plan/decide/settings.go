@@ -34,7 +34,7 @@ func changeSettings(p *planner, g *assess.Guest) restartNeed {
 		return restartNeed{}
 	}
 
-	now, offline, restarts := sortChanges(p, g)
+	now, offline, restarts := classifyChanges(p, g)
 	pending := pendingRestart(p, g)
 	if urgent := p.Quorum.TooFewRun && g.HoldsCluster(); urgent || len(now)+len(offline) == 0 {
 		return restartNeed{reason: pending}
@@ -88,14 +88,14 @@ func setsKey(changes []*homelabv1.Change, key string) bool {
 	return slices.ContainsFunc(changes, func(c *homelabv1.Change) bool { return setting.Parse(c).Key.TopLevel() == key && c.GetTo() != "" })
 }
 
-// sortChanges sorts the guest's differences into those to make now and those to make while it is stopped, and notes
+// classifyChanges sorts the guest's differences into those to make now and those to make while it is stopped, and notes
 // why the others stay. restarts describes the changes that take effect only at the next start.
-func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change, restarts []string) {
+func classifyChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change, restarts []string) {
 	var atRecreation []*homelabv1.Change
 	hardware := slices.DeleteFunc(p.Drift(g).Hardware(), change.SetsProtection)
 	for _, c := range append(hardware, p.Drift(g).Inside()...) {
 		text := action.ChangeText(c)
-		if setting.Parse(c).IsInGuest() && c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_RECREATE && !reachable(p, g) {
+		if setting.Parse(c).IsInGuest() && c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_RECREATE && !isReachable(p, g) {
 			p.note(g, blocker.Info(text+" is postponed until the guest has booted"))
 			continue
 		}
@@ -105,7 +105,7 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 
 		if assess.DiskIn(g.Disks().InHolder(), c.GetSetting()) && c.GetFrom() == "" {
 			if !g.NotStopped() {
-				continue // attachRetained attaches it
+				continue // attachRetainedDisks attaches it
 			}
 			c.Cost = homelabv1.ChangeCost_CHANGE_COST_RESTART
 		}
@@ -114,7 +114,7 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 			continue
 		}
 
-		lacks := hostLacks(p, g, c)
+		lacks := checkHostSupportsChange(p, g, c)
 		if lacks.Blocks() && g.Target != nil {
 			p.note(g, blocker.Skipped(fmt.Sprintf("%s is postponed until the guest is on %s: %s", text, g.Target.Name, lacks.Headline())).With(thenApply))
 			continue
@@ -149,7 +149,7 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 
 		addsDisk := setting.Parse(c).Is(setting.DataDisk) && c.GetFrom() == ""
 		if addsDisk && slices.Contains(g.Disks().Wanted(), c.GetSetting()) {
-			noteDetached(p, g, c.GetSetting())
+			noteDetachedDisks(p, g, c.GetSetting())
 		}
 		now = append(now, c)
 	}
@@ -192,13 +192,13 @@ func pendingRestart(p *planner, g *assess.Guest) string {
 
 // postponeRestart notes it if a running guest is not restarted for a setting, and reports whether that is so.
 func postponeRestart(p *planner, g *assess.Guest, reason string) bool {
-	obstacle := p.policy.postpones(Decision{Guest: g, Kind: Restart, Cause: SpecChanged, Disrupts: StopsVM, Reason: reason})
+	obstacle := p.policy.checkPostponed(Decision{Guest: g, Kind: Restart, Cause: SpecChanged, Disrupts: StopsVM, Reason: reason})
 	switch {
 	case obstacle.Blocks(), !g.NotStopped():
 	case g.Want.Standby():
 		obstacle = blocker.Info(reason + ", but the Spec says state: stopped").With(remediation.Stop.To("to stop it", g.Name))
 	case awaitsRejoin(p.State, g) && !hasOtherAddress(g):
-		obstacle = untilRejoined(reason + ", which")
+		obstacle = explainPendingRejoin(reason + ", which")
 	}
 
 	if obstacle.Blocks() {
@@ -216,8 +216,8 @@ func ChangeTexts(changes []*homelabv1.Change) string {
 	return strings.Join(texts, ", ")
 }
 
-// hostLacks returns what the guest's present host lacks for a change. Without it, the guest would not start again.
-func hostLacks(p *planner, g *assess.Guest, c *homelabv1.Change) blocker.Reason {
+// checkHostSupportsChange returns what the guest's present host lacks for a change. Without it, the guest would not start again.
+func checkHostSupportsChange(p *planner, g *assess.Guest, c *homelabv1.Change) blocker.Reason {
 	if c.GetTo() == "" || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RECREATE {
 		return blocker.Reason{}
 	}
@@ -256,7 +256,7 @@ func hostLacks(p *planner, g *assess.Guest, c *homelabv1.Change) blocker.Reason 
 	return all.Reason()
 }
 
-// checkSettingChange returns the reasons against a change. lacks is what hostLacks has found.
+// checkSettingChange returns the reasons against a change. lacks is what checkHostSupportsChange has found.
 func checkSettingChange(p *planner, g *assess.Guest, c *homelabv1.Change, lacks blocker.Reason) blocker.Reason {
 	var all blocker.Reasons
 	slot := setting.Parse(c).Device
@@ -274,7 +274,7 @@ func checkSettingChange(p *planner, g *assess.Guest, c *homelabv1.Change, lacks 
 
 	key := setting.Parse(c).Key.TopLevel()
 	if setting.Parse(c).IsIP() { // not the gateway, which may be a guest
-		all.Add(addressTaken(p, g, c.GetTo()))
+		all.Add(checkAddressFree(p, g, c.GetTo()))
 	}
 	all.Add(lacks)
 	if key == "dataDisks" {
@@ -282,15 +282,15 @@ func checkSettingChange(p *planner, g *assess.Guest, c *homelabv1.Change, lacks 
 		if assess.DiskIn(g.Disks().InHolder(), slot) {
 			all.Add(checkPlaceholder(p, g))
 		} else {
-			all.Add(refuseBesideDetached(g, c))
+			all.Add(checkDetachedDisks(g, c))
 		}
 	}
 	return all.Reason()
 }
 
-// refuseBesideDetached refuses a new data disk while a detached disk may be the old one. Proxmox does not record the slot that
+// checkDetachedDisks refuses a new data disk while a detached disk may be the old one. Proxmox does not record the slot that
 // a detached disk had.
-func refuseBesideDetached(g *assess.Guest, c *homelabv1.Change) blocker.Reason {
+func checkDetachedDisks(g *assess.Guest, c *homelabv1.Change) blocker.Reason {
 	detached := detachedDisks(g, c)
 	if len(detached) == 0 {
 		return blocker.Reason{}
@@ -355,7 +355,7 @@ func offlineChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) *O
 			o.Released = append(o.Released, c)
 		case retained != nil:
 			o.Returned = append(o.Returned, c)
-			o.Others = append(o.Others, growth(g, retained)...)
+			o.Others = append(o.Others, diskGrowth(g, retained)...)
 		default:
 			o.Others = append(o.Others, c)
 		}
@@ -368,8 +368,8 @@ func offlineChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) *O
 	return o
 }
 
-// growth returns the change that gives a data disk its size in the Spec, or none.
-func growth(g *assess.Guest, d *homelabv1.Disk) []*homelabv1.Change {
+// diskGrowth returns the change that gives a data disk its size in the Spec, or none.
+func diskGrowth(g *assess.Guest, d *homelabv1.Disk) []*homelabv1.Change {
 	has := d.GetSizeBytes()
 	wanted := g.Disks().WantedSize(d.GetSlot())
 	if has == 0 || wanted <= has || change.HasSize(has, wanted) {
@@ -396,14 +396,14 @@ func protectGuests(p *planner) {
 	}
 
 	for _, g := range p.guests {
-		if !change.Protects(g.Want.Options) || !covers(p, g) {
+		if !change.Protects(g.Want.Options) || !coversGuest(p, g) {
 			continue
 		}
 
 		protect := Decision{Guest: g, Kind: Protect, Cause: SpecChanged, Details: Details{Changes: []*homelabv1.Change{change.Protect()}}}
 		switch created := p.has(g, Create, Recreate); {
 		case !created && !slices.ContainsFunc(p.Drift(g).Hardware(), change.SetsProtection):
-		case g.Condition.Health == assess.Unhealthy && !p.acts(g), p.leftAlone(g) && !p.blockedAt(g, Boot).Blocks(): // some adopted VMs are never seen to boot
+		case g.Condition.Health == assess.Unhealthy && !p.actsOn(g), p.isBlocked(g) && !p.blockReason(g, Boot).Blocks(): // some adopted VMs are never seen to boot
 			p.note(g, blocker.Info("the protection flag is not set yet, because it would block pending work"))
 		case !created && checkChangeable(p, g).Blocks():
 			p.note(g, checkChangeable(p, g).After("the protection flag is not set yet: "))
@@ -413,9 +413,9 @@ func protectGuests(p *planner) {
 	}
 }
 
-// rename gives the guest's VM, and the VMs that keep its disks, the new name that the Spec has for it. It reports
+// renameGuest gives the guest's VM, and the VMs that keep its disks, the new name that the Spec has for it. It reports
 // whether that is due. The guest's other changes, such as a move, then follow in the next plan.
-func rename(p *planner, g *assess.Guest) bool {
+func renameGuest(p *planner, g *assess.Guest) bool {
 	if g.Want.Was == "" {
 		return false
 	}
@@ -431,7 +431,7 @@ func rename(p *planner, g *assess.Guest) bool {
 		}
 	}
 	if p.Desired.Operation == nil && !p.policy.omits(SpecChanged) {
-		reason = cmp.Or(reason, carryDisks(p, g, r))
+		reason = cmp.Or(reason, renamePlaceholders(p, g, r))
 	}
 
 	switch {
@@ -447,9 +447,9 @@ func rename(p *planner, g *assess.Guest) bool {
 	return true
 }
 
-// carryDisks adds the VMs to r that keep disks of the guest under its old name, and notes those that must wait. It
+// renamePlaceholders adds the VMs to r that keep disks of the guest under its old name, and notes those that must wait. It
 // returns why a guest without a VM must wait too: it would be created with empty disks.
-func carryDisks(p *planner, g *assess.Guest, r *Renaming) (blocked blocker.Reason) {
+func renamePlaceholders(p *planner, g *assess.Guest, r *Renaming) (blocked blocker.Reason) {
 	waits := func(at inventory.Place) bool {
 		reason := checkDiskVMRename(p, at)
 		if !reason.Blocks() {
@@ -469,7 +469,7 @@ func carryDisks(p *planner, g *assess.Guest, r *Renaming) (blocked blocker.Reaso
 	kept, placeholders := p.LeftBehind(g)
 	r.Kept = slices.DeleteFunc(kept, func(k assess.KeptDisk) bool {
 		_, held := p.HoldOn(k)
-		expired := !k.Until.After(p.Now) && !needsKept(p, k) && held == ""
+		expired := !k.Until.After(p.Now) && !needsRetainedDisk(p, k) && held == ""
 		return expired || waits(k.Place)
 	})
 	r.Holders = slices.DeleteFunc(placeholders, waits)

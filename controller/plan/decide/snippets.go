@@ -84,7 +84,7 @@ func placeSnippet(p *planner, g *assess.Guest, vm *homelabv1.VirtualMachine, wor
 		add(work.VMHost, "the snippet is missing on "+work.VMHost.Name+", and the VM cannot start without it")
 	}
 
-	left := slices.DeleteFunc(slices.Clone(hosts), func(h *inventory.Host) bool { return !hasLeft(p, g, h, work.Volume) })
+	left := slices.DeleteFunc(slices.Clone(hosts), func(h *inventory.Host) bool { return !isSnippetLeftBehind(p, g, h, work.Volume) })
 	for _, h := range left {
 		add(h, "removes the snippet from the VM's previous host "+h.Name+", because it contains a private SSH host key")
 	}
@@ -93,9 +93,9 @@ func placeSnippet(p *planner, g *assess.Guest, vm *homelabv1.VirtualMachine, wor
 	}
 }
 
-// hasLeft reports whether a host's own agent wrote the snippet there, and no VM there uses it. A copy that a person
+// isSnippetLeftBehind reports whether a host's own agent wrote the snippet there, and no VM there uses it. A copy that a person
 // has made stays.
-func hasLeft(p *planner, g *assess.Guest, h *inventory.Host, volid string) bool {
+func isSnippetLeftBehind(p *planner, g *assess.Guest, h *inventory.Host, volid string) bool {
 	keys := mark.OwnSnippet([]string{volid}, p.Desired.Fleet, g.Generation).HostKeyNames(p.Desired.Fleet, g.Name, g.Generation)
 	wrote := func(key string) bool { return slices.Contains(h.Obs.GetHostKeys(), key) }
 	uses := func(vm *homelabv1.VirtualMachine) bool {

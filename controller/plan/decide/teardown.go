@@ -19,7 +19,7 @@ import (
 // destroyAll destroys all guests of the Spec. Their cluster goes with them, so none of them leaves it first, and
 // nothing waits for a quorum.
 func destroyAll(p *planner, op assess.Operation) {
-	if reason := cmp.Or(sharesCluster(p), refuseUnknownDisks(p, op)); reason.Blocks() {
+	if reason := cmp.Or(checkClusterNotShared(p), checkDisksRetainable(p, op)); reason.Blocks() {
 		p.noteFleet(reason)
 		return
 	}
@@ -27,17 +27,17 @@ func destroyAll(p *planner, op assess.Operation) {
 	forgets := p.Desired.Cluster != nil
 	t := &teardown{planner: p, gone: map[string]bool{}, removes: map[*homelabv1.VirtualMachine]*Decision{}}
 	for _, g := range p.guests {
-		reason := destroyOne(p, g, op.DataDisks)
+		reason := destroyGuest(p, g, op.DataDisks)
 		if reason.Blocks() {
 			p.block(g, Delete, reason)
 		}
 		t.noteOutcome(g, reason)
-		leavesNoK3s := g.Want.K3s == nil || p.acts(g) || g.Situation == assess.Absent
+		leavesNoK3s := g.Want.K3s == nil || p.actsOn(g) || g.Situation == assess.Absent
 		forgets = forgets && leavesNoK3s
 	}
 
-	if server, _ := serverFor(p, nil, ""); server != nil && p.Spec.K3s != nil && !p.idle() && !p.Cluster.UsesSQLite() {
-		snapshot(p, "")
+	if server, _ := serverFor(p, nil, ""); server != nil && p.Spec.K3s != nil && !p.isIdle() && !p.Cluster.UsesSQLite() {
+		takeSnapshot(p, "")
 	}
 	if op.DataDisks {
 		t.freePlaceholders()
@@ -47,14 +47,14 @@ func destroyAll(p *planner, op assess.Operation) {
 	}
 
 	p.result.ForgetsCluster = forgets
-	if forgets || !p.idle() {
-		p.confirm(p.Spec.Name)
+	if forgets || !p.isIdle() {
+		p.requireConfirmation(p.Spec.Name)
 	}
 	noteDropped(p)
 }
 
-// sharesCluster returns why the cluster must not go with the Spec's guests: other machines are in it.
-func sharesCluster(p *planner) blocker.Reason {
+// checkClusterNotShared returns why the cluster must not go with the Spec's guests: other machines are in it.
+func checkClusterNotShared(p *planner) blocker.Reason {
 	if p.Spec.K3s != nil && p.Spec.K3s.Existing != nil {
 		return blocker.Refused("the cluster was created elsewhere (k3s.existing) and would lose its quorum").With(remediation.Delete.To("delete the nodes one at a time", "NAME"))
 	}
@@ -67,7 +67,7 @@ func sharesCluster(p *planner) blocker.Reason {
 
 	for _, g := range p.guests {
 		if g.VM != nil && staysAdopted(p, g) && p.InCluster(g) {
-			return blocker.Refused(g.Name+" was adopted, so it is not destroyed and would lose its cluster").With(remediation.Remove.To("to keep it", g.Name), destroying(asked(p), "to destroy it too", g.Name))
+			return blocker.Refused(g.Name+" was adopted, so it is not destroyed and would lose its cluster").With(remediation.Remove.To("to keep it", g.Name), withDestroyFlags(requestedCommand(p), "to destroy it too", g.Name))
 		}
 	}
 	for _, e := range p.Cluster.Members {
@@ -78,17 +78,17 @@ func sharesCluster(p *planner) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// refuseUnknownDisks refuses to destroy anything while a guest has a disk that cannot go to its placeholder VM. hlctl destroy
+// checkDisksRetainable refuses to destroy anything while a guest has a disk that cannot go to its placeholder VM. hlctl destroy
 // promises to keep data disks.
-func refuseUnknownDisks(p *planner, op assess.Operation) blocker.Reason {
+func checkDisksRetainable(p *planner, op assess.Operation) blocker.Reason {
 	var f blocker.Reasons
 	for _, g := range p.guests {
 		stays := g.VM == nil || g.Blocked.Blocks() || staysAdopted(p, g)
-		if stays || op.DataDisks || givenUp(p, g) {
+		if stays || op.DataDisks || isDiscarded(p, g) {
 			continue
 		}
 		for _, what := range g.Disks().Unknown() {
-			f.Refuse("%s: %s", g.Name, what).Offer(remediation.Manual("to keep it, move it to another VM in Proxmox"), destroying(asked(p), "to destroy it too", g.Name))
+			f.Refuse("%s: %s", g.Name, what).Offer(remediation.Manual("to keep it, move it to another VM in Proxmox"), withDestroyFlags(requestedCommand(p), "to destroy it too", g.Name))
 		}
 	}
 	return f.Reason()
@@ -97,18 +97,18 @@ func refuseUnknownDisks(p *planner, op assess.Operation) blocker.Reason {
 // staysAdopted reports whether somebody else built a guest's system disk, and nobody named it to be destroyed.
 func staysAdopted(p *planner, g *assess.Guest) bool {
 	handBuilt := g.Adopted() || (g.VM != nil && g.Record.HasAdoptedDisk())
-	return handBuilt && !givenUp(p, g)
+	return handBuilt && !isDiscarded(p, g)
 }
 
-// destroyOne destroys one guest, with its data disks if data is true. It returns why it does nothing.
-func destroyOne(p *planner, g *assess.Guest, data bool) blocker.Reason {
+// destroyGuest destroys one guest, with its data disks if data is true. It returns why it does nothing.
+func destroyGuest(p *planner, g *assess.Guest, data bool) blocker.Reason {
 	switch {
-	case rollBack(p, g).Blocks():
+	case rollBackGuest(p, g).Blocks():
 		return blocker.Reason{} // already noted
 	case g.Blocked.Blocks():
 		return g.Blocked
 	case staysAdopted(p, g):
-		return blocker.Info("not destroyed, because the guest was adopted").With(destroying(asked(p), "to destroy it too", g.Name))
+		return blocker.Info("not destroyed, because the guest was adopted").With(withDestroyFlags(requestedCommand(p), "to destroy it too", g.Name))
 	case data:
 		g = assess.DroppingDataDisks(g)
 	}
@@ -122,7 +122,7 @@ func destroyOne(p *planner, g *assess.Guest, data bool) blocker.Reason {
 	if data {
 		freeDataDisks(p, g)
 	}
-	if !p.acts(g) {
+	if !p.actsOn(g) {
 		return blocker.Unchanged("the guest has no VM")
 	}
 	return blocker.Reason{}
@@ -151,9 +151,9 @@ type teardown struct {
 	removes map[*homelabv1.VirtualMachine]*Decision // the VMs that go, with the decision that destroys each
 }
 
-// noteOutcome records what destroyOne has decided for a guest. reason is its result.
+// noteOutcome records what destroyGuest has decided for a guest. reason is its result.
 func (t *teardown) noteOutcome(g *assess.Guest, reason blocker.Reason) {
-	t.gone[g.Name] = reason.Kind == homelabv1.NoteKind_NOTE_KIND_UNCHANGED || !t.leftAlone(g)
+	t.gone[g.Name] = reason.Kind == homelabv1.NoteKind_NOTE_KIND_UNCHANGED || !t.isBlocked(g)
 	for _, d := range t.byGuest[g.Name] {
 		switch {
 		case d.Blocked.Blocks():
@@ -165,8 +165,8 @@ func (t *teardown) noteOutcome(g *assess.Guest, reason blocker.Reason) {
 	}
 }
 
-// clearable reports whether the disks under a guest's name may go, and returns the decision that must come first.
-func (t *teardown) clearable(name string) (first []*Decision, may bool) {
+// canFreeDisks reports whether the disks under a guest's name may go, and returns the decision that must come first.
+func (t *teardown) canFreeDisks(name string) (first []*Decision, may bool) {
 	for _, g := range t.guests {
 		if g.Name != name && (g.Want.Was != name || t.Spec.Guests[name] != nil) {
 			continue
@@ -182,14 +182,14 @@ func (t *teardown) clearable(name string) (first []*Decision, may bool) {
 // freePlaceholders destroys the placeholder VMs that remain: on other hosts, under earlier names, and of guests that left the Spec.
 func (t *teardown) freePlaceholders() {
 	for _, h := range t.Holders() {
-		if first, may := t.clearable(h.Guest); may && t.removes[h.VM] == nil {
-			t.goes(h.VM, first, freePlaceholder(t.planner, h))
+		if first, may := t.canFreeDisks(h.Guest); may && t.removes[h.VM] == nil {
+			t.recordDestruction(h.VM, first, freePlaceholder(t.planner, h))
 		}
 	}
 }
 
-// goes notes that d destroys a VM after the decisions in first. d is nil if the VM stays.
-func (t *teardown) goes(vm *homelabv1.VirtualMachine, first []*Decision, d *Decision) {
+// recordDestruction notes that d destroys a VM after the decisions in first. d is nil if the VM stays.
+func (t *teardown) recordDestruction(vm *homelabv1.VirtualMachine, first []*Decision, d *Decision) {
 	if d != nil {
 		d.Needs = first
 		t.removes[vm] = d
@@ -199,8 +199,8 @@ func (t *teardown) goes(vm *homelabv1.VirtualMachine, first []*Decision, d *Deci
 // removeTheRest removes retained disks, half-built VMs, templates, images and snippets.
 func (t *teardown) removeTheRest() {
 	for _, k := range t.Kept {
-		if first, may := t.clearable(k.Kept.Guest); may {
-			t.goes(k.VM, first, freeKeptNow(t.planner, k))
+		if first, may := t.canFreeDisks(k.Kept.Guest); may {
+			t.recordDestruction(k.VM, first, freeRetainedDiskNow(t.planner, k))
 		}
 	}
 	rollBackLeftovers(t.planner, func(name string) bool { return t.Spec.Guests[name] == nil && !t.OfOthers(name) })
@@ -216,7 +216,7 @@ func (t *teardown) removeTheRest() {
 	for _, h := range prunableHosts(t.planner) {
 		pruneFiles(t.planner, h, needed)
 		pruneTemplates(t.planner, h, templates, needed)
-		t.sweep(h)
+		t.removeHostKeys(h)
 	}
 }
 
@@ -248,8 +248,8 @@ func (t *teardown) ownImages() map[string]bool {
 	return own
 }
 
-// onHost returns the decisions that destroy VMs of a host.
-func onHost(h *inventory.Host, removes map[*homelabv1.VirtualMachine]*Decision) (all []*Decision) {
+// destructionsOnHost returns the decisions that destroy VMs of a host.
+func destructionsOnHost(h *inventory.Host, removes map[*homelabv1.VirtualMachine]*Decision) (all []*Decision) {
 	for _, vm := range h.Obs.GetVms() {
 		if d := removes[vm]; d != nil {
 			all = append(all, d)
@@ -258,13 +258,13 @@ func onHost(h *inventory.Host, removes map[*homelabv1.VirtualMachine]*Decision) 
 	return all
 }
 
-// sweep removes the host keys that a host's agent generated for guests that are gone, and the snippets with those keys.
-func (t *teardown) sweep(h *inventory.Host) {
+// removeHostKeys removes the host keys that a host's agent generated for guests that are gone, and the snippets with those keys.
+func (t *teardown) removeHostKeys(h *inventory.Host) {
 	var files FileCleanup
 	for _, key := range h.Obs.GetHostKeys() {
 		guest, generation, ours := mark.HostKeyOf(key, t.Desired.Fleet)
 		stays := t.Spec.Guests[guest] == nil && len(t.Fleet.Ours[guest]) > 0
-		if _, may := t.clearable(guest); !ours || !may || stays {
+		if _, may := t.canFreeDisks(guest); !ours || !may || stays {
 			continue
 		}
 		if snippets, used := t.snippetsNamed(h, mark.SnippetName(t.Desired.Fleet, guest, generation)); !used {
@@ -274,7 +274,7 @@ func (t *teardown) sweep(h *inventory.Host) {
 	}
 
 	if len(files.Keys) > 0 && h.Obs.GetSweeps() {
-		t.add(Decision{Kind: Sweep, Cause: Requested, Details: Details{Host: h, Sweeping: &files, Needs: onHost(h, t.removes)}})
+		t.add(Decision{Kind: Sweep, Cause: Requested, Details: Details{Host: h, Sweeping: &files, Needs: destructionsOnHost(h, t.removes)}})
 	}
 }
 

@@ -23,7 +23,7 @@ func undoRecreation(p *planner, g *assess.Guest) blocker.Reason {
 	if reason := cmp.Or(checkUndo(p, g, swap.Back), checkInterruption(p, g, Undo, StopsVM)); reason.Blocks() {
 		return reason
 	}
-	l, reason := checkUndoMember(p, g, swap.Back)
+	l, reason := checkUndoOfNode(p, g, swap.Back)
 	if reason.Blocks() {
 		return reason
 	}
@@ -50,7 +50,7 @@ func undoRecreation(p *planner, g *assess.Guest) blocker.Reason {
 		addReinstallCheck(p, g)
 	}
 	d := p.add(Decision{Guest: g, Kind: Undo, Cause: Requested, Disrupts: StopsVM, Reason: "to swap the system disk", Details: Details{
-		Swap: swap, Return: retained, Departure: departure(p, g, l, "the guest rejoins as a new node with its old disk"),
+		Swap: swap, Return: retained, Departure: decideDeparture(p, g, l, "the guest rejoins as a new node with its old disk"),
 	}})
 	if otherMounts.Blocks() {
 		p.note(g, otherMounts)
@@ -91,8 +91,8 @@ func retainedForUndo(p *planner, g *assess.Guest) (*DiskReturn, blocker.Reason) 
 	return diskReturn(p, g, slots), blocker.Reason{}
 }
 
-// notInSpecForUndo refuses to give an old system disk to a guest that the Spec lacks.
-func notInSpecForUndo(guest string) blocker.Reason {
+// explainUndoNotInSpec refuses to give an old system disk to a guest that the Spec lacks.
+func explainUndoNotInSpec(guest string) blocker.Reason {
 	edit := "add guests." + guest + " to the Spec again"
 	if entry, number, ok := spec.Numbered(guest); ok {
 		edit = fmt.Sprintf("raise the count of guests.%s to %d if it has one, or %s", entry, number, edit)
@@ -106,7 +106,7 @@ func checkUndo(p *planner, g *assess.Guest, back *assess.KeptDisk) blocker.Reaso
 	case back == nil:
 		return blocker.Refused("the guest has no retained system disk").With(remediation.Status.To("to list the retained disks"))
 	case g.Stated == nil:
-		return notInSpecForUndo(g.Name)
+		return explainUndoNotInSpec(g.Name)
 	case g.VM == nil:
 		return blocker.Refused("the guest has no VM").With(remediation.Apply.To("to create it").Then(remediation.Undo, g.Name))
 	case back.Host != g.Host.Name:
@@ -119,8 +119,8 @@ func checkUndo(p *planner, g *assess.Guest, back *assess.KeptDisk) blocker.Reaso
 	return checkDisksUsable(g)
 }
 
-// checkUndoMember returns why the guest may not leave the cluster and join again with its old disk.
-func checkUndoMember(p *planner, g *assess.Guest, back *assess.KeptDisk) (cluster.Removal, blocker.Reason) {
+// checkUndoOfNode returns why the guest may not leave the cluster and join again with its old disk.
+func checkUndoOfNode(p *planner, g *assess.Guest, back *assess.KeptDisk) (cluster.Removal, blocker.Reason) {
 	if p.AwaitsRestore(g) {
 		return cluster.Removal{}, checkUndoBeforeRestore(p, g, back)
 	}
@@ -169,7 +169,7 @@ func checkUndoMounts(p *planner, g *assess.Guest, back *assess.KeptDisk) (warnin
 	if _, known := g.MountsOn(back); known {
 		purpose = "to accept the risk"
 	}
-	anyway := destroying(remediation.Undo.To("", g.Name), purpose+" (no disk is deleted)", g.Name)
+	anyway := withDestroyFlags(remediation.Undo.To("", g.Name), purpose+" (no disk is deleted)", g.Name)
 	return warning, blocker.Refused(differences+"\napplications could start with outdated files and write to them").With(ToRead(back), anyway)
 }
 

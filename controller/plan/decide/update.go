@@ -20,7 +20,7 @@ import (
 // updateGuests installs the updates of guests, and restarts those that need it.
 func updateGuests(p *planner, op assess.Operation) {
 	for _, host := range op.Maintenance.Hosts {
-		p.noteHost(host, upToDate(host, p.Desired.Inspection.Hosts[host].GetPackages(), remediation.RebootHost.To("to reboot it", host)))
+		p.noteHost(host, explainUpToDate(host, p.Desired.Inspection.Hosts[host].GetPackages(), remediation.RebootHost.To("to reboot it", host)))
 	}
 	if reason := CordonedByOthers(p.State); reason.Blocks() && op.InWindow() {
 		p.noteFleet(reason)
@@ -30,14 +30,14 @@ func updateGuests(p *planner, op assess.Operation) {
 	guests := inUpdateOrder(p, op)
 	restarting, _ := partition(guests, func(g *assess.Guest) bool { return g.IsRestarting() && !p.LeftWithData(g) })
 	returnGuests(p, restarting)
-	if !p.idle() {
+	if !p.isIdle() {
 		uncordonNodes(p)
-		p.noteFleet(blocker.Skipped("no updates are installed while guests are still starting").With(later("try again afterwards")))
+		p.noteFleet(blocker.Skipped("no updates are installed while guests are still starting").With(waitFix("try again afterwards")))
 		return
 	}
 
 	soaking := finishRestarts(p, needs{}, nil)
-	if installIn(p, guests, op, !p.Desired.NoRestart) {
+	if installUpdates(p, guests, op, !p.Desired.NoRestart) {
 		for _, g := range soaking {
 			awaitSoak(p, g, Install)
 		}
@@ -78,8 +78,8 @@ func inUpdateOrder(p *planner, op assess.Operation) []*assess.Guest {
 	return append(others, servers...)
 }
 
-// installIn adds the updates of guests, and reports whether there are any.
-func installIn(p *planner, guests []*assess.Guest, op assess.Operation, restarts bool) (installs bool) {
+// installUpdates adds the updates of guests, and reports whether there are any.
+func installUpdates(p *planner, guests []*assess.Guest, op assess.Operation, restarts bool) (installs bool) {
 	for _, g := range guests {
 		restarts := restarts && !defersRestart(p, g)
 		if reason := checkGuestUpdate(p, g, op, restarts); reason.Blocks() {
@@ -87,7 +87,7 @@ func installIn(p *planner, guests []*assess.Guest, op assess.Operation, restarts
 			continue
 		}
 		pk := p.Packages(g)
-		if reason := lacksRepository(anyGuest, pk); reason.Blocks() {
+		if reason := repositoryWarning(anyGuest, pk); reason.Blocks() {
 			p.note(g, reason)
 		}
 
@@ -103,7 +103,7 @@ func installIn(p *planner, guests []*assess.Guest, op assess.Operation, restarts
 
 		d.PausesCluster = pausesCluster(p, g)
 		why := cmp.Or(assess.WhyReboot(pk), "only if the updates require a reboot")
-		restart(p, d, restartNeed{reason: why}, k3sUpdate{})
+		addRestart(p, d, restartNeed{reason: why}, k3sUpdate{})
 		if onlyPart := !op.Maintenance.Downloaded; onlyPart && len(pk.GetUnneededKernels()) > 0 {
 			removeKernelsOf(p, g, pk.GetUnneededKernels())
 		}
@@ -118,7 +118,7 @@ func defersRestart(p *planner, g *assess.Guest) bool {
 		return false
 	}
 	d := &Decision{Guest: g, Kind: Install, Disrupts: StopsVM}
-	why := judge(p, d, shutdownOf(p, d)).deferred
+	why := judgeOutage(p, d, shutdownOf(p, d)).deferred
 	if why.Blocks() {
 		p.note(g, why.As(blocker.Warning).After("the restart is deferred: "))
 	}
@@ -154,7 +154,7 @@ func checkGuestUpdate(p *planner, g *assess.Guest, op assess.Operation, restarts
 		return unfit("not updated, because the guest is not running")
 	case g.Want.Standby():
 		return unfit("not updated, because the Spec says state: stopped")
-	case neverEntered(g):
+	case hasNeverRunCommand(g):
 		return unfit("not updated, because homelab cannot run commands in this guest")
 	case hasNoManager:
 		return unfit("not updated" + blocker.Because(pk.GetKnown()))
@@ -165,13 +165,13 @@ func checkGuestUpdate(p *planner, g *assess.Guest, op assess.Operation, restarts
 	case !assess.HasUpdates(pk) && pk.GetRebootNeeded() != "" && op.Reboot() != nil:
 		return blocker.Info("no updates; the guest needs a reboot, and will reboot with its host")
 	case !assess.HasUpdates(pk) && !needsRestart:
-		return upToDate(anyGuest, pk, remediation.Update.To("to restart it", g.Name))
+		return explainUpToDate(anyGuest, pk, remediation.Update.To("to restart it", g.Name))
 	case unconfirmed:
 		return blocker.Info("this guest's updates were not in the confirmed plan").With(remediation.Update.To("to install them", g.Name))
-	case op.InWindow() && protectionOf(p, g).Blocks():
-		return protectionOf(p, g).As(blocker.Info).After("not updated: ")
+	case op.InWindow() && checkProtection(p, g).Blocks():
+		return checkProtection(p, g).As(blocker.Info).After("not updated: ")
 	case g.Condition.Health != assess.Healthy:
-		return blocker.Skipped("not updated until the guest is healthy: " + g.Condition.Text(p.Now)).With(toSeeWhy(g))
+		return blocker.Skipped("not updated until the guest is healthy: " + g.Condition.Text(p.Now)).With(eventLogFix(g))
 	case blocked.Blocks():
 		return blocked
 	case op.InWindow() && len(pk.GetRemovals()) > 0:
@@ -179,11 +179,11 @@ func checkGuestUpdate(p *planner, g *assess.Guest, op assess.Operation, restarts
 	case restarts:
 		return checkRestart(p, g, Install, StopsVM).After("not updated: ")
 	}
-	return cmp.Or(checkChangeable(p, g), checkGate(p, g)).After("not updated: ")
+	return cmp.Or(checkChangeable(p, g), checkMayInterrupt(p, g)).After("not updated: ")
 }
 
-// neverEntered reports whether a guest is an adopted VM in which no command has run yet.
-func neverEntered(g *assess.Guest) bool {
+// hasNeverRunCommand reports whether a guest is an adopted VM in which no command has run yet.
+func hasNeverRunCommand(g *assess.Guest) bool {
 	return g.Adopted() && g.Record.MachineID == "" && g.Situation != assess.Booted
 }
 
@@ -237,8 +237,8 @@ func checkPackageInstall(pk *homelabv1.Packages) blocker.Reason {
 // anyGuest stands for a guest's name in a note, so that a screen can print the note once for several guests.
 const anyGuest = "the guest"
 
-// lacksRepository warns of a machine that cannot know its updates. apt reports no error for that.
-func lacksRepository(name string, pk *homelabv1.Packages) blocker.Reason {
+// repositoryWarning warns of a machine that cannot know its updates. apt reports no error for that.
+func repositoryWarning(name string, pk *homelabv1.Packages) blocker.Reason {
 	switch names := pk.GetNotOffered(); {
 	case slices.Contains(names, "pve-manager"):
 		return blocker.Warning(name + " gets no Proxmox updates: no repository offers pve-manager").With(
@@ -250,11 +250,11 @@ func lacksRepository(name string, pk *homelabv1.Packages) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// upToDate describes a machine that has no updates. toReboot is the fix if it needs a reboot.
-func upToDate(name string, pk *homelabv1.Packages, toReboot remediation.Way) blocker.Reason {
+// explainUpToDate describes a machine that has no updates. toReboot is the fix if it needs a reboot.
+func explainUpToDate(name string, pk *homelabv1.Packages, toReboot remediation.Way) blocker.Reason {
 	switch {
-	case lacksRepository(name, pk).Blocks():
-		return lacksRepository(name, pk)
+	case repositoryWarning(name, pk).Blocks():
+		return repositoryWarning(name, pk)
 	case pk.GetRebootNeeded() != "":
 		return blocker.Info("no updates, but a reboot is required: " + pk.GetRebootNeeded()).With(toReboot)
 	case pk.GetOldKernel() != "":
@@ -384,7 +384,7 @@ func checkBlockedVersions(p *planner, machine records.Machine, u records.Package
 
 		despite := remediation.Update.To("to continue anyway", machine.Name(), "--despite", p.DespiteName(h.By))
 		if h.Awaited {
-			return blocker.Skipped("the update to "+shared.String()+" is blocked until "+failed+" is healthy after the same update").With(later("try again afterwards"), despite)
+			return blocker.Skipped("the update to "+shared.String()+" is blocked until "+failed+" is healthy after the same update").With(waitFix("try again afterwards"), despite)
 		}
 		text := "the update to " + shared.String() + " is blocked, because " + failed + " failed after the same update"
 		return blocker.Refused(text).With(remediation.Status.To("the block is lifted when "+failed+" is healthy with these or newer versions; to see what is wrong"), despite)

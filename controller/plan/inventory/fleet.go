@@ -99,7 +99,7 @@ func (p Place) WhyNot() string {
 
 // Shows reports whether all VMs of a host are visible, on the host itself or through its PVE cluster.
 func (f *Fleet) Shows(h *Host) bool {
-	return fact.IsYes(h.Obs.GetVmsKnown()) || f.throughPVE(h)
+	return fact.IsYes(h.Obs.GetVmsKnown()) || f.isSeenThroughPVE(h)
 }
 
 // indexVMs indexes the VMs that each host reports, and the last known VMIDs of hosts that do not answer.

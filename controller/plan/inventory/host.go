@@ -75,12 +75,12 @@ func newHost(want *spec.Host, seen Observed, paused string) *Host {
 		h.VMs[vm.GetVmid()] = vm
 	}
 
-	h.Blocked = h.block(paused)
+	h.Blocked = h.checkUsable(paused)
 	return h
 }
 
-// block returns the reason why no step may run on a host that answers, if there is one.
-func (h *Host) block(paused string) blocker.Reason {
+// checkUsable returns the reason why no step may run on a host that answers, if there is one.
+func (h *Host) checkUsable(paused string) blocker.Reason {
 	o := h.Obs
 	switch {
 	case paused != "":

@@ -86,7 +86,7 @@ func (f *Fleet) indexPVE() {
 				on = map[int32]*homelabv1.ClusterVmid{}
 				c.entries[e.GetNode()] = on
 			}
-			if old := on[e.GetVmid()]; old == nil || !readable(old) {
+			if old := on[e.GetVmid()]; old == nil || !isReadable(old) {
 				on[e.GetVmid()] = e
 			}
 		}
@@ -122,12 +122,12 @@ func (f *Fleet) indexEntry(c *pveCluster, node string, e *homelabv1.ClusterVmid)
 		return
 	}
 	vm := &homelabv1.VirtualMachine{Vmid: e.GetVmid(), Name: e.GetName(), Mark: e.GetMark(), Uuid: e.GetUuid()}
-	removed := c.seenNodes[node] == nil && f.removedNode(node)
+	removed := c.seenNodes[node] == nil && f.isRemovedNode(node)
 	f.indexVM(host, vm, removed)
 }
 
-// removedNode reports whether a PVE node that does not answer is a host that was removed.
-func (f *Fleet) removedNode(node string) bool {
+// isRemovedNode reports whether a PVE node that does not answer is a host that was removed.
+func (f *Fleet) isRemovedNode(node string) bool {
 	if len(f.in.Removed) == 0 {
 		return false
 	}
@@ -152,9 +152,9 @@ func (h *Host) Lists(vmid int32) bool {
 	return h.VMs[vmid] != nil || slices.ContainsFunc(h.Obs.GetClusterVmids(), func(e *homelabv1.ClusterVmid) bool { return e.GetVmid() == vmid })
 }
 
-// readable reports whether the VM's configuration could be read through /etc/pve. Every VM that Proxmox
+// isReadable reports whether the VM's configuration could be read through /etc/pve. Every VM that Proxmox
 // creates has a uuid.
-func readable(e *homelabv1.ClusterVmid) bool {
+func isReadable(e *homelabv1.ClusterVmid) bool {
 	return e.GetType() != "qemu" || e.GetName() != "" || e.GetUuid() != "" || e.GetMark() != ""
 }
 
@@ -174,27 +174,27 @@ func (f *Fleet) findUnseen() {
 		if !h.InService() {
 			continue
 		}
-		if why := f.unseenOn(h); why != "" {
+		if why := f.whyVMsUnseen(h); why != "" {
 			f.Unseen = append(f.Unseen, why)
 		}
 	}
 }
 
-// unseenOn returns why a host may have unseen VMs, or "" if all were seen.
-func (f *Fleet) unseenOn(h *Host) string {
+// whyVMsUnseen returns why a host may have unseen VMs, or "" if all were seen.
+func (f *Fleet) whyVMsUnseen(h *Host) string {
 	if h.Obs != nil && fact.IsYes(h.Obs.GetVmsKnown()) {
 		for _, vmid := range slices.Sorted(maps.Keys(h.VMs)) {
 			if vm := h.VMs[vmid]; !fact.IsYes(vm.GetReadable()) {
 				return fmt.Sprintf("VM %d on %s cannot be read%s", vmid, h.Name, blocker.Because(vm.GetReadable()))
 			}
 		}
-		if fact.IsYes(h.Obs.GetClusterVmidsKnown()) || f.throughPVE(h) {
+		if fact.IsYes(h.Obs.GetClusterVmidsKnown()) || f.isSeenThroughPVE(h) {
 			return ""
 		}
 		return "the VMIDs on " + h.Name + " are unknown" + blocker.Because(h.Obs.GetClusterVmidsKnown())
 	}
 
-	if f.throughPVE(h) {
+	if f.isSeenThroughPVE(h) {
 		return ""
 	}
 	if h.Obs != nil {
@@ -203,8 +203,8 @@ func (f *Fleet) unseenOn(h *Host) string {
 	return h.Name + ": " + h.Silence(f.in.Now)
 }
 
-// throughPVE reports whether a quorate node of the host's PVE cluster shows every VM on the host.
-func (f *Fleet) throughPVE(h *Host) bool {
+// isSeenThroughPVE reports whether a quorate node of the host's PVE cluster shows every VM on the host.
+func (f *Fleet) isSeenThroughPVE(h *Host) bool {
 	node := nodeName(h)
 	for _, key := range slices.Sorted(maps.Keys(f.pve)) {
 		c := f.pve[key]
@@ -219,7 +219,7 @@ func (f *Fleet) throughPVE(h *Host) bool {
 		}
 
 		for _, e := range c.entries[node] {
-			if !readable(e) {
+			if !isReadable(e) {
 				return false
 			}
 		}

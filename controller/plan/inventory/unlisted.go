@@ -22,7 +22,7 @@ type vmKey struct {
 func (f *Fleet) indexUnlisted() {
 	for _, name := range slices.Sorted(maps.Keys(f.in.Hosts)) {
 		seen := f.in.Hosts[name]
-		if f.Hosts[name] != nil || f.in.Removed[name] || !seen.Answers() || f.listedOtherwise(name, seen.Observation) {
+		if f.Hosts[name] != nil || f.in.Removed[name] || !seen.Answers() || f.isListedUnderOtherName(name, seen.Observation) {
 			continue
 		}
 		for _, vm := range seen.Observation.GetVms() {
@@ -34,9 +34,9 @@ func (f *Fleet) indexUnlisted() {
 	}
 }
 
-// listedOtherwise reports whether the Spec has a host under another name, as after its agent was set up again. Standalone
+// isListedUnderOtherName reports whether the Spec has a host under another name, as after its agent was set up again. Standalone
 // hosts often have equal node names, so both must also show the same VM.
-func (f *Fleet) listedOtherwise(name string, o *homelabv1.Observation) bool {
+func (f *Fleet) isListedUnderOtherName(name string, o *homelabv1.Observation) bool {
 	return slices.ContainsFunc(f.Order, func(h *Host) bool {
 		sameNode := h.Name != name && h.InService() && nodeName(h) == o.GetNodeName()
 		return sameNode && slices.ContainsFunc(h.Seen.Observation.GetVms(), func(vm *homelabv1.VirtualMachine) bool {
@@ -62,7 +62,7 @@ func (f *Fleet) indexLastSeen() {
 		if listed != nil {
 			observed = listed.Want.Enabled
 		}
-		if observed || f.in.Removed[name] || f.listedOtherwise(name, seen.Observation) || f.throughPVE(&Host{Name: name, Seen: seen}) {
+		if observed || f.in.Removed[name] || f.isListedUnderOtherName(name, seen.Observation) || f.isSeenThroughPVE(&Host{Name: name, Seen: seen}) {
 			continue
 		}
 

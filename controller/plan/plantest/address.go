@@ -33,9 +33,9 @@ func (vm *VM) Address() string {
 	return address
 }
 
-// follow switches a node's k3s to its guest's current address, and reports success. With several voters, a
+// updateK3sAddress switches a node's k3s to its guest's current address, and reports success. With several voters, a
 // server needs a quorum to tell the others.
-func (w *World) follow(m *Member) bool {
+func (w *World) updateK3sAddress(m *Member) bool {
 	if m.Address == m.VM.Address() {
 		return true
 	}

@@ -63,23 +63,23 @@ func (w *World) Carry(s *homelabv1.Step, how Outcome) error {
 	h := w.Hosts[s.GetHost()]
 	switch {
 	case h == nil || h.Off || h.AgentGone || !w.Spec.Hosts[h.Name].Enabled:
-		w.violate("step %s on a host that does not answer", s.GetId())
+		w.recordViolation("step %s on a host that does not answer", s.GetId())
 		return errStep
 	case h.PVEGone || h.Lost || h.NoCorosync, h.Paused, h.RootPercent > 95:
-		w.violate("step %s on a host on which nothing may be done", s.GetId())
+		w.recordViolation("step %s on a host on which nothing may be done", s.GetId())
 		return errStep
 	}
 
 	before := w.Memory[s.GetGuest()]
-	if err := w.begin(w.run, s); err != nil {
-		w.violate("the controller refuses step %s: %v", s.GetId(), err)
+	if err := w.recordStepStart(w.run, s); err != nil {
+		w.recordViolation("the controller refuses step %s: %v", s.GetId(), err)
 		return errStep
 	}
 
 	vm := h.VMs[s.GetVmid()]
-	err := w.carry(h, s, before, how)
+	err := w.applyStep(h, s, before, how)
 	if how != Fails && vm != nil {
-		_ = w.write(records.Attempted(s, w.Now)...) // it cannot fail
+		_ = w.storeWrites(records.Attempted(s, w.Now)...) // it cannot fail
 	}
 	if err != nil || how != Well {
 		return errStep
@@ -88,40 +88,40 @@ func (w *World) Carry(s *homelabv1.Step, how Outcome) error {
 	if s.GetAction() == homelabv1.Action_ACTION_START {
 		w.started[s.GetGuest()] = true
 	}
-	w.succeeded(w.run, s, vm)
+	w.recordStepResult(w.run, s, vm)
 	return nil
 }
 
-// carry does to the world what a step does. before is the guest's record before the step began.
-func (w *World) carry(h *Host, s *homelabv1.Step, before records.Guest, how Outcome) (err error) {
+// applyStep does to the world what a step does. before is the guest's record before the step began.
+func (w *World) applyStep(h *Host, s *homelabv1.Step, before records.Guest, how Outcome) (err error) {
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_AWAIT: // the model has no pods
 	case homelabv1.Action_ACTION_ALLOW:
 		w.allowSnippets(h, s, how)
 	case homelabv1.Action_ACTION_FETCH:
-		w.fetch(h, s, how)
+		w.fetchImage(h, s, how)
 	case homelabv1.Action_ACTION_TEMPLATE:
-		err = w.template(h, s, how)
+		err = w.createTemplate(h, s, how)
 	case homelabv1.Action_ACTION_ROLLBACK:
 		w.rollback(h, s, how)
 	case homelabv1.Action_ACTION_CREATE:
-		err = w.create(h, s, how)
+		err = w.createVM(h, s, how)
 	case homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_LEAVE, homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_LABEL,
 		homelabv1.Action_ACTION_VERIFY_CLUSTER:
-		err = w.throughServer(h, s, how)
+		err = w.runThroughServer(h, s, how)
 	case homelabv1.Action_ACTION_HOST_DOWNLOAD, homelabv1.Action_ACTION_HOST_INSTALL, homelabv1.Action_ACTION_REBOOT:
-		w.onHost(h, s, how)
+		w.runHostStep(h, s, how)
 	case homelabv1.Action_ACTION_DESTROY:
-		err = w.destroy(h, s, how)
+		err = w.destroyVM(h, s, how)
 	case homelabv1.Action_ACTION_FREE:
-		err = w.free(h, s, how)
+		err = w.freeRetainedDisk(h, s, how)
 	default:
-		err = w.change(h, s, before, how)
+		err = w.runVMStep(h, s, before, how)
 	}
 	return err
 }
 
-func (w *World) violate(format string, args ...any) {
+func (w *World) recordViolation(format string, args ...any) {
 	w.Violations = append(w.Violations, fmt.Sprintf(format, args...))
 }
 
@@ -142,8 +142,8 @@ func (w *World) rollback(h *Host, s *homelabv1.Step, how Outcome) {
 	}
 	if vm := h.VMs[s.GetVmid()]; vm != nil {
 		guarded := w.Spec.Protected(int(vm.VMID)) || vm.HA || vm.Protection
-		if w.destroying(h, s.GetVmid()) || !vm.Half || guarded {
-			w.violate("step %s destroys VM %d, which is no half-built one of ours", s.GetId(), vm.VMID)
+		if w.isDestroying(h, s.GetVmid()) || !vm.Half || guarded {
+			w.recordViolation("step %s destroys VM %d, which is no half-built one of ours", s.GetId(), vm.VMID)
 			return
 		}
 		delete(h.VMs, s.GetVmid())
@@ -156,8 +156,8 @@ func (w *World) rollback(h *Host, s *homelabv1.Step, how Outcome) {
 	h.Intents = slices.DeleteFunc(slices.Clone(h.Intents), func(i *homelabv1.Intent) bool { return i.GetIdentity().GetVmid() == s.GetVmid() })
 }
 
-func (w *World) create(h *Host, s *homelabv1.Step, how Outcome) error {
-	if err := w.cloned(h, s); err != nil {
+func (w *World) createVM(h *Host, s *homelabv1.Step, how Outcome) error {
+	if err := w.checkCloneSource(h, s); err != nil {
 		return err
 	}
 	g := w.Spec.Guests[s.GetGuest()]
@@ -169,7 +169,7 @@ func (w *World) create(h *Host, s *homelabv1.Step, how Outcome) error {
 	there := h.VMs[s.GetVmid()]
 	fresh := there == nil
 	if there != nil && there.UUID != r.UUID {
-		w.violate("step %s makes VM %d, where another VM is", s.GetId(), s.GetVmid())
+		w.recordViolation("step %s makes VM %d, where another VM is", s.GetId(), s.GetVmid())
 		return errStep
 	}
 	if there == nil {
@@ -206,7 +206,7 @@ func (w *World) create(h *Host, s *homelabv1.Step, how Outcome) error {
 // checkNewVM records a violation if a step creates a duplicate guest, or uses a protected or occupied VMID.
 func (w *World) checkNewVM(on *Host, s *homelabv1.Step) {
 	if w.Spec.Protected(int(s.GetVmid())) {
-		w.violate("step %s makes the protected VMID %d", s.GetId(), s.GetVmid())
+		w.recordViolation("step %s makes the protected VMID %d", s.GetId(), s.GetVmid())
 	}
 	for _, h := range w.Hosts {
 		if !w.Spec.Hosts[h.Name].Enabled && h.PVE == "" {
@@ -215,18 +215,18 @@ func (w *World) checkNewVM(on *Host, s *homelabv1.Step) {
 
 		for _, vm := range h.VMs {
 			if s.GetGuest() != "" && (vm.Guest == s.GetGuest() || vm.Name == s.GetGuest()) {
-				w.violate("step %s makes a second %s: VM %d on %s", s.GetId(), s.GetGuest(), vm.VMID, h.Name)
+				w.recordViolation("step %s makes a second %s: VM %d on %s", s.GetId(), s.GetGuest(), vm.VMID, h.Name)
 			}
 			if vm.VMID == s.GetVmid() {
-				w.violate("step %s makes VMID %d a second time: it is on %s", s.GetId(), vm.VMID, h.Name)
+				w.recordViolation("step %s makes VMID %d a second time: it is on %s", s.GetId(), vm.VMID, h.Name)
 			}
 		}
 
 		if slices.Contains(h.Containers, s.GetVmid()) {
-			w.violate("step %s makes VMID %d, a container of %s", s.GetId(), s.GetVmid(), h.Name)
+			w.recordViolation("step %s makes VMID %d, a container of %s", s.GetId(), s.GetVmid(), h.Name)
 		}
 		if h == on && slices.Contains(h.Leftovers, s.GetVmid()) {
-			w.violate("step %s makes VMID %d beside volumes that nobody knows", s.GetId(), s.GetVmid())
+			w.recordViolation("step %s makes VMID %d beside volumes that nobody knows", s.GetId(), s.GetVmid())
 		}
 	}
 }
@@ -242,22 +242,22 @@ func (w *World) mayTouchStandby(s *homelabv1.Step) bool {
 	return stopsWithOthers || slices.Contains(w.named, s.GetGuest()) || slices.Contains(onStandby, s.GetAction())
 }
 
-// change runs a step on an existing VM.
-func (w *World) change(h *Host, s *homelabv1.Step, before records.Guest, how Outcome) error {
+// runVMStep runs a step on an existing VM.
+func (w *World) runVMStep(h *Host, s *homelabv1.Step, before records.Guest, how Outcome) error {
 	vm := h.VMs[s.GetVmid()]
 	switch {
 	case vm == nil:
 		return errStep
 	case vm.Guest != s.GetGuest(), s.GetUuid() != "" && vm.UUID != s.GetUuid():
-		w.violate("step %s is on VM %d, which is not ours", s.GetId(), vm.VMID)
+		w.recordViolation("step %s is on VM %d, which is not ours", s.GetId(), vm.VMID)
 		return errStep
 	case s.GetAction() == homelabv1.Action_ACTION_SOAK: // it only watches
 		return nil
 	case vm.HA || vm.Protection || vm.Lock != "" || w.Spec.Protected(int(vm.VMID)):
-		w.violate("step %s is on VM %d, which must not be changed", s.GetId(), vm.VMID)
+		w.recordViolation("step %s is on VM %d, which must not be changed", s.GetId(), vm.VMID)
 		return errStep
 	case w.guest(vm.Guest).Standby() && !w.mayTouchStandby(s):
-		w.violate("step %s is on the standby %s", s.GetId(), vm.Guest)
+		w.recordViolation("step %s is on the standby %s", s.GetId(), vm.Guest)
 		return errStep
 	case how == Fails:
 		return nil
@@ -266,10 +266,10 @@ func (w *World) change(h *Host, s *homelabv1.Step, before records.Guest, how Out
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_START:
 		if vm.Hardware.GetSystemDisk() == nil {
-			w.violate("step %s starts VM %d without its system disk", s.GetId(), vm.VMID)
+			w.recordViolation("step %s starts VM %d without its system disk", s.GetId(), vm.VMID)
 		}
 		if missing := w.missingData(vm); missing != "" {
-			w.violate("step %s starts VM %d without its data disk %s", s.GetId(), vm.VMID, missing)
+			w.recordViolation("step %s starts VM %d without its data disk %s", s.GetId(), vm.VMID, missing)
 		}
 		vm.Power = homelabv1.Power_POWER_RUNNING
 		vm.Started = w.Now
@@ -286,15 +286,15 @@ func (w *World) change(h *Host, s *homelabv1.Step, before records.Guest, how Out
 		vm.QEMU = ""
 		vm.Mute = vm.Ruined
 	case homelabv1.Action_ACTION_MIGRATE:
-		w.migrate(h, s, vm)
+		w.migrateVM(h, s, vm)
 	case homelabv1.Action_ACTION_CHANGE:
-		w.settings(h, s, vm, before.LastApplied(), how)
+		w.applySettings(h, s, vm, before.LastApplied(), how)
 	case homelabv1.Action_ACTION_SAVE, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_DEFRAG, homelabv1.Action_ACTION_DISARM,
 		homelabv1.Action_ACTION_ADOPT, homelabv1.Action_ACTION_DOWNLOAD:
 	case homelabv1.Action_ACTION_VERIFY:
 		return w.verify(s, vm)
 	case homelabv1.Action_ACTION_INSTALL:
-		w.install(s, &vm.System)
+		w.installPackages(s, &vm.System)
 	case homelabv1.Action_ACTION_STOP:
 		w.halt(s, vm, true)
 	case homelabv1.Action_ACTION_HALT:
@@ -304,9 +304,9 @@ func (w *World) change(h *Host, s *homelabv1.Step, before records.Guest, how Out
 		vm.Active = false
 		vm.K3sRuined = false
 	case homelabv1.Action_ACTION_DETACH:
-		return w.detach(h, s, vm, how)
+		return w.detachDisks(h, s, vm, how)
 	case homelabv1.Action_ACTION_ATTACH:
-		return w.attach(h, s, vm, how)
+		return w.attachDisks(h, s, vm, how)
 	case homelabv1.Action_ACTION_BOOT:
 		if vm.Power != homelabv1.Power_POWER_RUNNING || vm.Mute || how == Killed {
 			return errStep
@@ -317,37 +317,37 @@ func (w *World) change(h *Host, s *homelabv1.Step, before records.Guest, how Out
 			vm.Active = true // enabled: it starts with its guest
 		}
 	case homelabv1.Action_ACTION_MOUNT:
-		w.mount(s, vm)
+		w.changeMounts(s, vm)
 	case homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_JOIN:
 		w.checkMounts(s, vm)
-		return w.k3s(h, s, vm, how)
+		return w.runK3sStep(h, s, vm, how)
 	case homelabv1.Action_ACTION_RESTORE:
 		w.checkMounts(s, vm)
-		return w.restore(s, vm, how)
+		return w.restoreCluster(s, vm, how)
 	case homelabv1.Action_ACTION_UPDATE:
-		return w.update(s, vm, before.Updating, how)
+		return w.updateK3s(s, vm, before.Updating, how)
 	default:
-		w.violate("step %s is of an action that the model does not know", s.GetId())
+		w.recordViolation("step %s is of an action that the model does not know", s.GetId())
 	}
 	return nil
 }
 
-// migrate moves a VM, and records a violation for what Proxmox would refuse or what would crash the guest.
-func (w *World) migrate(h *Host, s *homelabv1.Step, vm *VM) {
+// migrateVM moves a VM, and records a violation for what Proxmox would refuse or what would crash the guest.
+func (w *World) migrateVM(h *Host, s *homelabv1.Step, vm *VM) {
 	if len(s.GetSlots()) > 0 && len(vm.Snapshots) == 0 {
 		vm.Base = 0
 	}
 	switch runs := vm.Power == homelabv1.Power_POWER_RUNNING; {
 	case runs && vm.Hardware.GetOptions()["cpu"] == "host" && h.Processor != w.Hosts[s.GetTarget()].Processor:
-		w.violate("step %s moves VM %d to another kind of CPU while it runs", s.GetId(), vm.VMID)
+		w.recordViolation("step %s moves VM %d to another kind of CPU while it runs", s.GetId(), vm.VMID)
 	case vm.Base != 0, len(vm.Plugged) > 0, runs && len(vm.Snapshots) > 0:
-		w.violate("step %s moves VM %d, whose disks Proxmox does not migrate", s.GetId(), vm.VMID)
+		w.recordViolation("step %s moves VM %d, whose disks Proxmox does not migrate", s.GetId(), vm.VMID)
 	}
 	delete(h.VMs, vm.VMID)
 	w.Hosts[s.GetTarget()].VMs[vm.VMID] = vm
 }
 
-func (w *World) k3s(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
+func (w *World) runK3sStep(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	g := w.guest(vm.Guest)
 	if vm.Power != homelabv1.Power_POWER_RUNNING || !vm.Booted || vm.Mute || vm.K3sRuined {
 		return errStep
@@ -357,13 +357,13 @@ func (w *World) k3s(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	votes := m != nil && m.VM == vm && !m.Learner && vm.Data // so etcd gets no new member
 	back := votes && !m.NoNode                               // it has fully joined already
 	if h.Clock.Abs() > time.Second && g.IsServer() && !votes {
-		w.violate("step %s with a clock that is off by %s", s.GetId(), h.Clock)
+		w.recordViolation("step %s with a clock that is off by %s", s.GetId(), h.Clock)
 	}
 
 	if s.GetAction() == homelabv1.Action_ACTION_INIT {
 		for node, other := range w.Members {
 			if other.VM != vm {
-				w.violate("step %s starts a second cluster: %s is a member of one", s.GetId(), node)
+				w.recordViolation("step %s starts a second cluster: %s is a member of one", s.GetId(), node)
 				return errStep
 			}
 		}
@@ -372,7 +372,7 @@ func (w *World) k3s(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 		}
 	} else if back { // the step only waits for k3s, which needs a quorum to get ready
 		vm.Active = true
-		followed := w.follow(m)
+		followed := w.updateK3sAddress(m)
 		if _, _, ok := w.Quorum(); !ok || !followed {
 			return errStep
 		}
@@ -415,21 +415,21 @@ func (w *World) k3s(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 func (w *World) checkJoin(s *homelabv1.Step, m *Member, vm *VM) error {
 	voters, healthy, ok := w.Quorum()
 	if len(w.Members) == 0 {
-		w.violate("step %s joins no cluster", s.GetId())
+		w.recordViolation("step %s joins no cluster", s.GetId())
 		return errStep
 	}
 	if !ok {
-		w.violate("step %s joins without quorum: %d voters, %d healthy", s.GetId(), voters, healthy)
+		w.recordViolation("step %s joins without quorum: %d voters, %d healthy", s.GetId(), voters, healthy)
 		return errStep
 	}
 
 	if m != nil && m.VM != vm {
-		w.violate("step %s joins beside a stale member", s.GetId())
+		w.recordViolation("step %s joins beside a stale member", s.GetId())
 		return errStep
 	}
 	for node, other := range w.Members {
 		if other.Learner && other.VM != vm && !vm.Agent {
-			w.violate("step %s joins beside the learner %s", s.GetId(), node)
+			w.recordViolation("step %s joins beside the learner %s", s.GetId(), node)
 			return errStep
 		}
 	}

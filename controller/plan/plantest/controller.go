@@ -22,8 +22,8 @@ func (w *World) lookup(guest string) (records.Guest, bool) {
 	return rec, ok
 }
 
-// write stores writes, and stops at the first that is refused.
-func (w *World) write(writes ...records.Write) error {
+// storeWrites stores writes, and stops at the first that is refused.
+func (w *World) storeWrites(writes ...records.Write) error {
 	for _, write := range writes {
 		switch rec, known := w.Memory[write.Guest]; {
 		case write.Change != nil:
@@ -46,9 +46,9 @@ func (w *World) write(writes ...records.Write) error {
 	return nil
 }
 
-// survey observes the world, corrects the records, and adds the observation to the health histories. last is the
+// observeAndRecord observes the world, corrects the records, and adds the observation to the health histories. last is the
 // stored Spec, or nil.
-func (w *World) survey(last *spec.Spec) assess.Observed {
+func (w *World) observeAndRecord(last *spec.Spec) assess.Observed {
 	seen := w.Observed()
 	want := w.Desired()
 	want.Last = last
@@ -76,8 +76,8 @@ func (w *World) BeginRun(p *homelabv1.Plan) {
 	w.storeDrain(p)
 }
 
-// begin stores what precedes a step.
-func (w *World) begin(run *records.Run, s *homelabv1.Step) error {
+// recordStepStart stores what precedes a step.
+func (w *World) recordStepStart(run *records.Run, s *homelabv1.Step) error {
 	b := records.StepInput{Now: w.Now, UUID: w.UUID(), NewMAC: w.newMAC}
 	if s.GetAction() == homelabv1.Action_ACTION_CREATE {
 		memory := w.hardware(w.Spec.Guests[s.GetGuest()], s.GetHost(), w.Memory[s.GetGuest()]).GetMemoryBytes()
@@ -87,11 +87,11 @@ func (w *World) begin(run *records.Run, s *homelabv1.Step) error {
 	if err != nil {
 		return err
 	}
-	return w.write(writes...)
+	return w.storeWrites(writes...)
 }
 
-// succeeded stores the result of a step. vm is the step's VM, or nil.
-func (w *World) succeeded(run *records.Run, s *homelabv1.Step, vm *VM) {
+// recordStepResult stores the result of a step. vm is the step's VM, or nil.
+func (w *World) recordStepResult(run *records.Run, s *homelabv1.Step, vm *VM) {
 	guest := s.GetGuest()
 	result := records.Result{Now: w.Now, Started: w.started[guest]}
 	if s.GetAction() == homelabv1.Action_ACTION_BOOT {
@@ -101,18 +101,18 @@ func (w *World) succeeded(run *records.Run, s *homelabv1.Step, vm *VM) {
 	if _, known := w.Memory[guest]; known && s.GetAction() == homelabv1.Action_ACTION_DRAIN {
 		writes = append(writes, records.Drained(guest, false))
 	}
-	if err := w.write(writes...); err != nil {
-		w.violate("the result of step %s is refused: %v", s.GetId(), err)
+	if err := w.storeWrites(writes...); err != nil {
+		w.recordViolation("the result of step %s is refused: %v", s.GetId(), err)
 	}
 }
 
 // setUp stores the result of a step that belongs to no plan, for a test's first state.
 func (w *World) setUp(a homelabv1.Action, vm *VM) {
 	s := &homelabv1.Step{Action: a, Guest: vm.Guest, Host: w.Memory[vm.Guest].Host, Vmid: vm.VMID, Uuid: vm.UUID}
-	w.succeeded(w.withoutPlan(), s, vm)
+	w.recordStepResult(w.runWithoutPlan(), s, vm)
 }
 
-func (w *World) withoutPlan() *records.Run {
+func (w *World) runWithoutPlan() *records.Run {
 	return records.NewRun(Fleet, w.Spec, records.Purpose{}, nil, nil)
 }
 

@@ -14,29 +14,29 @@ var errVerify = errors.New("a verify command has failed")
 
 func (w *World) verify(s *homelabv1.Step, vm *VM) error {
 	if vm.Power == homelabv1.Power_POWER_STOPPED {
-		w.violate("step %s runs commands in a VM that is stopped", s.GetId())
+		w.recordViolation("step %s runs commands in a VM that is stopped", s.GetId())
 	}
 	if !vm.answers() {
 		return errStep
 	}
-	return w.checked(s, vm.Guest, vm.FailsVerify)
+	return w.recordVerifyResult(s, vm.Guest, vm.FailsVerify)
 }
 
 func (w *World) verifyCluster(s *homelabv1.Step) error {
 	if w.ClusterFailsFrom > 1 {
 		w.ClusterFailsFrom--
-		return w.checked(s, ClusterCheck, false)
+		return w.recordVerifyResult(s, ClusterCheck, false)
 	}
-	return w.checked(s, ClusterCheck, w.ClusterFailsFrom == 1)
+	return w.recordVerifyResult(s, ClusterCheck, w.ClusterFailsFrom == 1)
 }
 
-// checked notes the result of verify commands.
-func (w *World) checked(s *homelabv1.Step, whose string, fails bool) error {
+// recordVerifyResult notes the result of verify commands.
+func (w *World) recordVerifyResult(s *homelabv1.Step, whose string, fails bool) error {
 	if !fails {
 		delete(w.Failed, whose)
 		return nil
 	}
 	w.Failed[whose] = true
-	_ = w.write(records.Failed(s, errVerify.Error())...) // it cannot fail
+	_ = w.storeWrites(records.Failed(s, errVerify.Error())...) // it cannot fail
 	return errVerify
 }

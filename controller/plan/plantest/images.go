@@ -8,8 +8,8 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-// fetch brings an image to a host.
-func (w *World) fetch(h *Host, s *homelabv1.Step, how Outcome) {
+// fetchImage brings an image to a host.
+func (w *World) fetchImage(h *Host, s *homelabv1.Step, how Outcome) {
 	if how != Well && how != Unheard {
 		return
 	}
@@ -22,15 +22,15 @@ func (w *World) fetch(h *Host, s *homelabv1.Step, how Outcome) {
 	h.Images = append(h.Images, &homelabv1.ImageCopy{Name: i.Name, Storage: storage, Sha256: digest, Verified: true, Url: i.URL})
 }
 
-// template makes a template, or finishes one.
-func (w *World) template(h *Host, s *homelabv1.Step, how Outcome) error {
+// createTemplate makes a template, or finishes one.
+func (w *World) createTemplate(h *Host, s *homelabv1.Step, how Outcome) error {
 	vm := h.VMs[s.GetVmid()]
 	switch {
 	case w.Spec.Protected(int(s.GetVmid())) || !w.Spec.Templates.Contains(int(s.GetVmid())):
-		w.violate("step %s makes VMID %d, which is none for templates", s.GetId(), s.GetVmid())
+		w.recordViolation("step %s makes VMID %d, which is none for templates", s.GetId(), s.GetVmid())
 		return errStep
 	case vm != nil && (!vm.Ours || vm.UUID != s.GetUuid()):
-		w.violate("step %s makes VM %d, where another VM is", s.GetId(), s.GetVmid())
+		w.recordViolation("step %s makes VM %d, where another VM is", s.GetId(), s.GetVmid())
 		return errStep
 	case vm == nil && !slices.ContainsFunc(h.Images, func(c *homelabv1.ImageCopy) bool { return c.GetSha256() == s.GetImageSha256() }):
 		return errStep
@@ -76,8 +76,8 @@ func (w *World) template(h *Host, s *homelabv1.Step, how Outcome) error {
 	return nil
 }
 
-// cloned checks what a guest is cloned from.
-func (w *World) cloned(h *Host, s *homelabv1.Step) error {
+// checkCloneSource checks what a guest is cloned from.
+func (w *World) checkCloneSource(h *Host, s *homelabv1.Step) error {
 	if s.GetTemplateVmid() == 0 {
 		return nil
 	}
@@ -86,7 +86,7 @@ func (w *World) cloned(h *Host, s *homelabv1.Step) error {
 	case t == nil:
 		return errStep
 	case !t.Ours, !t.Template, s.GetTemplateUuid() != "" && s.GetTemplateUuid() != t.UUID:
-		w.violate("step %s clones VM %d, which is no template of ours", s.GetId(), s.GetTemplateVmid())
+		w.recordViolation("step %s clones VM %d, which is no template of ours", s.GetId(), s.GetTemplateVmid())
 		return errStep
 	}
 	return nil

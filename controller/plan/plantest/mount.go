@@ -9,16 +9,16 @@ import (
 	"github.com/homeiac/homelab/internal/setting"
 )
 
-func (vm *VM) hasData(slot string) bool { return diskAt(vm.Hardware.GetDataDisks(), slot) >= 0 }
+func (vm *VM) hasData(slot string) bool { return indexOfSlot(vm.Hardware.GetDataDisks(), slot) >= 0 }
 
-// mount changes a guest's /etc/fstab.
-func (w *World) mount(s *homelabv1.Step, vm *VM) {
+// changeMounts changes a guest's /etc/fstab.
+func (w *World) changeMounts(s *homelabv1.Step, vm *VM) {
 	if !vm.Booted || vm.Power != homelabv1.Power_POWER_RUNNING {
-		w.violate("step %s mounts in VM %d, which has not booted", s.GetId(), vm.VMID)
+		w.recordViolation("step %s mounts in VM %d, which has not booted", s.GetId(), vm.VMID)
 	}
 	for _, c := range s.GetChanges() {
 		if slot := setting.Parse(c).Device; c.GetTo() != "" && (!vm.hasData(slot) || slices.Contains(vm.Plugged, slot)) {
-			w.violate("step %s mounts %s, which is no disk of VM %d", s.GetId(), slot, vm.VMID)
+			w.recordViolation("step %s mounts %s, which is no disk of VM %d", s.GetId(), slot, vm.VMID)
 		}
 	}
 	table := records.Guest{Mounts: vm.Mounts}
@@ -31,7 +31,7 @@ func (w *World) checkMounts(s *homelabv1.Step, vm *VM) {
 	for _, d := range w.guest(vm.Guest).DataDisks {
 		attached := vm.hasData(d.Slot) && !slices.Contains(vm.Plugged, d.Slot)
 		if !vm.Data && attached && d.Mount != "" && vm.Mounts[d.Slot] != d.Mount {
-			w.violate("step %s starts k3s before %s is mounted", s.GetId(), d.Mount)
+			w.recordViolation("step %s starts k3s before %s is mounted", s.GetId(), d.Mount)
 		}
 	}
 }

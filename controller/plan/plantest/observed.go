@@ -39,7 +39,7 @@ func (w *World) Observed() assess.Observed {
 		}
 		for _, vm := range h.VMs {
 			if w.Spec.Guests[vm.Guest] != nil && vm.Power == homelabv1.Power_POWER_RUNNING {
-				s.Looked[vm.Guest] = w.look(vm, quorum)
+				s.Looked[vm.Guest] = w.probeGuest(vm, quorum)
 			}
 		}
 		seen.Hosts[name] = s
@@ -79,7 +79,7 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 
 	for _, vmid := range slices.Sorted(maps.Keys(h.VMs)) {
 		vm := h.VMs[vmid]
-		o.Vms = append(o.Vms, show(vm))
+		o.Vms = append(o.Vms, observeVM(vm))
 		for _, id := range slices.Sorted(maps.Keys(h.VMs)) {
 			if h.VMs[id].Base == vmid {
 				o.Vms[len(o.Vms)-1].LinkedClones = append(o.Vms[len(o.Vms)-1].LinkedClones, fmt.Sprintf("%d (%s)", id, h.VMs[id].Name))
@@ -96,13 +96,13 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 	o.GuestsMemoryBytes += h.ContainerLimits
 
 	if h.PVE == "" {
-		o.ClusterVmids = lines(h)
+		o.ClusterVmids = clusterVMIDs(h)
 		return o
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.Hosts)) {
 		if other := w.Hosts[name]; other.PVE == h.PVE {
 			o.PveNodes = append(o.PveNodes, &homelabv1.PveNode{Name: other.Node, Online: !other.Off})
-			o.ClusterVmids = append(o.ClusterVmids, lines(other)...)
+			o.ClusterVmids = append(o.ClusterVmids, clusterVMIDs(other)...)
 		}
 	}
 
@@ -115,7 +115,7 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 	return o
 }
 
-func lines(h *Host) []*homelabv1.ClusterVmid {
+func clusterVMIDs(h *Host) []*homelabv1.ClusterVmid {
 	var all []*homelabv1.ClusterVmid
 	for _, vmid := range slices.Sorted(maps.Keys(h.VMs)) {
 		vm := h.VMs[vmid]
@@ -127,12 +127,12 @@ func lines(h *Host) []*homelabv1.ClusterVmid {
 	return all
 }
 
-func show(vm *VM) *homelabv1.VirtualMachine {
+func observeVM(vm *VM) *homelabv1.VirtualMachine {
 	v := &homelabv1.VirtualMachine{
 		Vmid: vm.VMID, Name: vm.Name, Uuid: vm.UUID, Mark: vm.Mark, Power: vm.Power, Lock: vm.Lock, Protection: vm.Protection,
 		HaManaged: vm.HA, MemoryBytes: vm.Memory, Cpus: vm.Hardware.GetCpus(), HalfBuilt: vm.Half, Onboot: vm.OnBoot, Readable: Yes(),
 		Template: vm.Template, LinkedClone: vm.Base != 0,
-		GuestAgent: fact(vm.Booted && !vm.Mute, "mute"), Snapshots: slices.Clone(vm.Snapshots), Tags: slices.Clone(vm.Hardware.GetTags()),
+		GuestAgent: factOf(vm.Booted && !vm.Mute, "mute"), Snapshots: slices.Clone(vm.Snapshots), Tags: slices.Clone(vm.Hardware.GetTags()),
 		Hardware: WithBackups(vm.Hardware), Pending: slices.Clone(vm.Pending), PendingChanges: len(vm.Pending) > 0,
 	}
 
@@ -180,8 +180,8 @@ func volumeOf(vm *VM, d *homelabv1.Disk) string {
 	return d.GetStorage() + ":" + file + ".raw"
 }
 
-// look returns the observation from inside a running guest.
-func (w *World) look(vm *VM, quorum bool) *homelabv1.GuestLook {
+// probeGuest returns the observation from inside a running guest.
+func (w *World) probeGuest(vm *VM, quorum bool) *homelabv1.GuestLook {
 	l := &homelabv1.GuestLook{Identity: &homelabv1.Identity{Fleet: Fleet, Guest: vm.Guest, Vmid: vm.VMID, Uuid: vm.UUID}}
 	if vm.Mute || !vm.Booted {
 		l.Ssh = No("no answer within 3s")
@@ -206,8 +206,8 @@ func (w *World) look(vm *VM, quorum bool) *homelabv1.GuestLook {
 	active := vm.Active && !vm.K3sRuined && quorum // the systemd unit becomes active only with a quorum
 	k := &homelabv1.K3SLook{
 		KeepsContainers: true, System: &homelabv1.GuestSystem{Disks: []string{"scsi1", "scsi2"}},
-		Looked: Yes(), ServerActive: fact(active && !vm.Agent, "activating"), AgentActive: fact(active && vm.Agent, "activating"),
-		Installation: vm.Installation, ServerData: fact(vm.Data && !vm.Agent, ""), AgentData: fact(vm.Data && vm.Agent, ""),
+		Looked: Yes(), ServerActive: factOf(active && !vm.Agent, "activating"), AgentActive: factOf(active && vm.Agent, "activating"),
+		Installation: vm.Installation, ServerData: factOf(vm.Data && !vm.Agent, ""), AgentData: factOf(vm.Data && vm.Agent, ""),
 	}
 	if vm.Data && !vm.Active && !vm.K3sRuined {
 		unit := map[bool]*homelabv1.Fact{false: k.GetServerActive(), true: k.GetAgentActive()}[vm.Agent]
@@ -223,7 +223,7 @@ func (w *World) look(vm *VM, quorum bool) *homelabv1.GuestLook {
 		return l
 	}
 	m := w.Members[w.nodeName(vm.Guest)]
-	if member := m != nil && m.VM == vm && !m.NoNode; !quorum || !w.up(vm) || !member {
+	if member := m != nil && m.VM == vm && !m.NoNode; !quorum || !w.isK3sUp(vm) || !member {
 		k.Nodes = &homelabv1.NodesView{Known: Unknown("connection refused")}
 		k.Etcd = &homelabv1.EtcdView{Known: Unknown("connection refused")}
 		return l
@@ -235,10 +235,10 @@ func (w *World) look(vm *VM, quorum bool) *homelabv1.GuestLook {
 	for _, node := range slices.Sorted(maps.Keys(w.Members)) {
 		m := w.Members[node]
 		if !m.NoNode {
-			k.Nodes.Nodes = append(k.Nodes.Nodes, &homelabv1.Node{Name: node, Ready: fact(w.up(m.VM), "kubelet silent"), Version: m.Version, Server: m.Server, Cordoned: m.Cordoned, Labels: m.Labels, Taints: m.Taints, LocalClaims: m.VM.Claims})
+			k.Nodes.Nodes = append(k.Nodes.Nodes, &homelabv1.Node{Name: node, Ready: factOf(w.isK3sUp(m.VM), "kubelet silent"), Version: m.Version, Server: m.Server, Cordoned: m.Cordoned, Labels: m.Labels, Taints: m.Taints, LocalClaims: m.VM.Claims})
 		}
 		if m.Server {
-			k.Etcd.Members = append(k.Etcd.Members, &homelabv1.EtcdMember{Id: m.ID, Name: fmt.Sprintf("%s-%08s", node, m.ID), Learner: m.Learner, Healthy: fact(w.up(m.VM), "connection refused")})
+			k.Etcd.Members = append(k.Etcd.Members, &homelabv1.EtcdMember{Id: m.ID, Name: fmt.Sprintf("%s-%08s", node, m.ID), Learner: m.Learner, Healthy: factOf(w.isK3sUp(m.VM), "connection refused")})
 		}
 	}
 	return l

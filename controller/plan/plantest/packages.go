@@ -17,7 +17,7 @@ type System struct {
 }
 
 func (sys *System) packages() *homelabv1.Packages {
-	pk := &homelabv1.Packages{Known: fact(!sys.FailingRepository, "a repository answers 401"), Manager: "apt", Updates: sys.Updates}
+	pk := &homelabv1.Packages{Known: factOf(!sys.FailingRepository, "a repository answers 401"), Manager: "apt", Updates: sys.Updates}
 	if sys.Kernel {
 		pk.Kernel = "6.14"
 	}
@@ -32,42 +32,42 @@ func (sys *System) boot() {
 	sys.NeedsReboot = false
 }
 
-func (w *World) install(s *homelabv1.Step, sys *System) {
+func (w *World) installPackages(s *homelabv1.Step, sys *System) {
 	if sys.FailingRepository {
-		w.violate("step %s installs although a repository fails", s.GetId())
+		w.recordViolation("step %s installs although a repository fails", s.GetId())
 	}
 	sys.Updates, sys.Kernel, sys.NeedsReboot = 0, false, sys.NeedsReboot || sys.Kernel
 }
 
 func (h *Host) bootID() string { return fmt.Sprint("boot-", h.Boots) }
 
-// onHost runs a step that updates or reboots a host. After a reboot the host is off, until PowerOn.
-func (w *World) onHost(h *Host, s *homelabv1.Step, how Outcome) {
+// runHostStep runs a step that updates or reboots a host. After a reboot the host is off, until PowerOn.
+func (w *World) runHostStep(h *Host, s *homelabv1.Step, how Outcome) {
 	switch a := s.GetAction(); {
 	case how == Fails, a == homelabv1.Action_ACTION_HOST_DOWNLOAD:
 		return
 	case h.Ceph:
-		w.violate("step %s changes a host with Ceph", s.GetId())
+		w.recordViolation("step %s changes a host with Ceph", s.GetId())
 	case a == homelabv1.Action_ACTION_HOST_INSTALL:
-		w.install(s, &h.System)
+		w.installPackages(s, &h.System)
 	case s.GetBootId() != h.bootID():
-		w.violate("step %s ends another boot than the present one", s.GetId())
+		w.recordViolation("step %s ends another boot than the present one", s.GetId())
 	default:
-		w.reboot(h, s)
+		w.rebootHost(h, s)
 	}
 }
 
-func (w *World) reboot(h *Host, s *homelabv1.Step) {
+func (w *World) rebootHost(h *Host, s *homelabv1.Step) {
 	_, _, before := w.Quorum()
 	for _, vm := range h.VMs {
 		if w.Spec.Guests[vm.Guest] != nil && vm.Power != homelabv1.Power_POWER_STOPPED {
-			w.violate("step %s reboots the host under %s", s.GetId(), vm.Guest)
+			w.recordViolation("step %s reboots the host under %s", s.GetId(), vm.Guest)
 		}
 		vm.ShutDown()
 	}
 	h.Off = true
 	if _, _, after := w.Quorum(); before && !after && !w.pauses {
-		w.violate("step %s costs the quorum", s.GetId())
+		w.recordViolation("step %s costs the quorum", s.GetId())
 	}
 }
 

@@ -32,13 +32,13 @@ func (w *World) PowerOn(name string) {
 	h.boot()
 	for _, vm := range h.VMs {
 		if vm.OnBoot && !vm.Template {
-			w.boots(vm)
+			w.bootVM(vm)
 		}
 	}
 }
 
-// boots starts a VM that ran before, with its enabled services.
-func (w *World) boots(vm *VM) {
+// bootVM starts a VM that ran before, with its enabled services.
+func (w *World) bootVM(vm *VM) {
 	vm.Power = homelabv1.Power_POWER_RUNNING
 	vm.Started = w.Now
 	vm.QEMU = ""
@@ -128,14 +128,14 @@ func (w *World) Pass(d time.Duration) {
 	for node, m := range w.Members {
 		switch {
 		case !quorum, !m.Learner:
-		case w.up(m.VM):
+		case w.isK3sUp(m.VM):
 			m.Learner = false
 			m.NoNode = false
 		default:
 			delete(w.Members, node)
 		}
 	}
-	w.survey(w.Spec)
+	w.observeAndRecord(w.Spec)
 	w.Watch(d)
 }
 

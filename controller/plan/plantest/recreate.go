@@ -28,7 +28,7 @@ func (w *World) addData(vm *VM, g *spec.Guest, but []string) {
 func (w *World) addDisk(vm *VM, d *homelabv1.Disk) {
 	slot := d.GetSlot()
 	if old := w.Data[vm.Guest][slot]; old != "" && w.hasVolume(old) {
-		w.violate("VM %d of %s gets an empty disk %s, and %s is somewhere else", vm.VMID, vm.Guest, slot, old)
+		w.recordViolation("VM %d of %s gets an empty disk %s, and %s is somewhere else", vm.VMID, vm.Guest, slot, old)
 	}
 
 	w.number++
@@ -90,10 +90,10 @@ func (vm *VM) addUnused(volume string) {
 
 // checkListed checks that a step lists exactly the volumes that are destroyed with the VM.
 func (w *World) checkListed(s *homelabv1.Step, vm *VM) {
-	for _, v := range show(vm).GetVolumes() {
+	for _, v := range observeVM(vm).GetVolumes() {
 		listed := slices.ContainsFunc(s.GetLoss().GetVolumes(), func(l *homelabv1.Volume) bool { return l.GetVolid() == v.GetVolid() })
 		if stays := slices.Contains(vm.Plugged, v.GetSlot()); listed == stays {
-			w.violate("step %s: volume %s is in its list: %t; it is destroyed: %t", s.GetId(), v.GetVolid(), listed, !stays)
+			w.recordViolation("step %s: volume %s is in its list: %t; it is destroyed: %t", s.GetId(), v.GetVolid(), listed, !stays)
 		}
 	}
 }
@@ -110,7 +110,7 @@ func (w *World) lostData() string {
 	return ""
 }
 
-func (w *World) destroying(h *Host, vmid int32) bool {
+func (w *World) isDestroying(h *Host, vmid int32) bool {
 	return slices.ContainsFunc(h.Intents, func(i *homelabv1.Intent) bool {
 		return i.GetIdentity().GetVmid() == vmid && i.GetDestroying()
 	})
@@ -131,24 +131,24 @@ func (w *World) halt(s *homelabv1.Step, vm *VM, power bool) {
 
 	// A single server may restart, or stop after its snapshot; otherwise it could never be changed.
 	voters, healthy, after := w.Quorum()
-	onlyServer := voters == 1 && (s.GetRestarts() || w.savedIn(vm))
+	onlyServer := voters == 1 && (s.GetRestarts() || w.hasSnapshot(vm))
 	announced := w.pauses && s.GetPausesCluster()
 	if before && !after && !onlyServer && !announced {
-		w.violate("step %s costs the quorum: %d voters, %d healthy", s.GetId(), voters, healthy)
+		w.recordViolation("step %s costs the quorum: %d voters, %d healthy", s.GetId(), voters, healthy)
 	}
 }
 
-// throughServer runs a step that a healthy server performs for another guest.
-func (w *World) throughServer(h *Host, s *homelabv1.Step, how Outcome) error {
+// runThroughServer runs a step that a healthy server performs for another guest.
+func (w *World) runThroughServer(h *Host, s *homelabv1.Step, how Outcome) error {
 	server := w.Members[w.nodeName(s.GetThrough())]
 	verifies := s.GetAction() == homelabv1.Action_ACTION_VERIFY_CLUSTER
 	onlyReads := verifies || s.GetGuest() == ""
 	switch {
-	case server == nil || h.VMs[server.VM.VMID] != server.VM || !w.up(server.VM) || server.Learner:
-		w.violate("step %s goes through %s, which is no healthy server of %s", s.GetId(), s.GetThrough(), h.Name)
+	case server == nil || h.VMs[server.VM.VMID] != server.VM || !w.isK3sUp(server.VM) || server.Learner:
+		w.recordViolation("step %s goes through %s, which is no healthy server of %s", s.GetId(), s.GetThrough(), h.Name)
 		return errStep
 	case h.Clock.Abs() > 1e9 && !onlyReads:
-		w.violate("step %s on a host whose clock is off", s.GetId())
+		w.recordViolation("step %s on a host whose clock is off", s.GetId())
 		return errStep
 	case how == Fails:
 		return nil
@@ -164,7 +164,7 @@ func (w *World) throughServer(h *Host, s *homelabv1.Step, how Outcome) error {
 	m := w.Members[node]
 	if s.GetAction() == homelabv1.Action_ACTION_LABEL {
 		if m != nil {
-			w.label(s, m)
+			w.labelNode(s, m)
 		}
 		return nil
 	}
@@ -178,16 +178,16 @@ func (w *World) throughServer(h *Host, s *homelabv1.Step, how Outcome) error {
 	case m == nil:
 		return nil
 	case !ok:
-		w.violate("step %s without quorum: %d voters, %d healthy", s.GetId(), voters, healthy)
+		w.recordViolation("step %s without quorum: %d voters, %d healthy", s.GetId(), voters, healthy)
 		return errStep
-	case w.up(m.VM):
-		w.violate("step %s takes out %s while its k3s runs: it would join again", s.GetId(), node)
+	case w.isK3sUp(m.VM):
+		w.recordViolation("step %s takes out %s while its k3s runs: it would join again", s.GetId(), node)
 		return errStep
 	}
 
 	delete(w.Members, node)
 	if voters, healthy, ok := w.Quorum(); !ok {
-		w.violate("step %s costs the quorum: %d voters, %d healthy", s.GetId(), voters, healthy)
+		w.recordViolation("step %s costs the quorum: %d voters, %d healthy", s.GetId(), voters, healthy)
 	}
 	return nil
 }
@@ -211,34 +211,34 @@ func (w *World) nodeName(guest string) string {
 	return guest
 }
 
-func (w *World) destroy(h *Host, s *homelabv1.Step, how Outcome) error {
+func (w *World) destroyVM(h *Host, s *homelabv1.Step, how Outcome) error {
 	vm := h.VMs[s.GetVmid()]
 	switch {
 	case vm == nil:
 		return nil
 	case vm.Ours || vm.Guest != s.GetGuest() || vm.UUID != s.GetUuid() || vm.Generation != s.GetGeneration():
-		w.violate("step %s destroys VM %d, which is not ours", s.GetId(), vm.VMID)
+		w.recordViolation("step %s destroys VM %d, which is not ours", s.GetId(), vm.VMID)
 		return errStep
 	case vm.HA || vm.Protection || vm.Lock != "" || w.Spec.Protected(int(vm.VMID)):
-		w.violate("step %s destroys VM %d, which must not be changed", s.GetId(), vm.VMID)
+		w.recordViolation("step %s destroys VM %d, which must not be changed", s.GetId(), vm.VMID)
 		return errStep
 	case vm.Power != homelabv1.Power_POWER_STOPPED:
-		w.violate("step %s destroys VM %d, which runs", s.GetId(), vm.VMID)
+		w.recordViolation("step %s destroys VM %d, which runs", s.GetId(), vm.VMID)
 		return errStep
 	case len(vm.DataDisks) > 0:
-		w.violate("step %s destroys VM %d with its data disks", s.GetId(), vm.VMID)
+		w.recordViolation("step %s destroys VM %d with its data disks", s.GetId(), vm.VMID)
 		return errStep
 	case len(vm.Snapshots) > 0 && !(slices.Contains(w.named, vm.Guest) && slices.Equal(s.GetLoss().GetSnapshots(), vm.Snapshots)):
-		w.violate("step %s destroys VM %d with its snapshots", s.GetId(), vm.VMID)
+		w.recordViolation("step %s destroys VM %d with its snapshots", s.GetId(), vm.VMID)
 		return errStep
 	}
 
-	if m := w.Members[w.nodeName(vm.Guest)]; m != nil && m.VM == vm && !w.savedIn(vm) {
-		w.violate("step %s destroys VM %d, which is still in the cluster", s.GetId(), vm.VMID)
+	if m := w.Members[w.nodeName(vm.Guest)]; m != nil && m.VM == vm && !w.hasSnapshot(vm) {
+		w.recordViolation("step %s destroys VM %d, which is still in the cluster", s.GetId(), vm.VMID)
 		return errStep
 	}
 	if why := w.whyKeepDisk(vm); why != "" {
-		w.violate("step %s destroys the disk of %s, %s", s.GetId(), vm.Guest, why)
+		w.recordViolation("step %s destroys the disk of %s, %s", s.GetId(), vm.Guest, why)
 		return errStep
 	}
 	if how == Fails {
@@ -247,7 +247,7 @@ func (w *World) destroy(h *Host, s *homelabv1.Step, how Outcome) error {
 
 	h.Intents = slices.DeleteFunc(slices.Clone(h.Intents), func(i *homelabv1.Intent) bool { return i.GetIdentity().GetVmid() == vm.VMID })
 	if action.VariantOf(s).OnRetainedDisk() && vm.Hardware.GetSystemDisk() != nil {
-		w.keep(h, s, vm)
+		w.retainSystemDisk(h, s, vm)
 	}
 	w.checkListed(s, vm)
 
@@ -268,8 +268,8 @@ func (w *World) destroy(h *Host, s *homelabv1.Step, how Outcome) error {
 	return nil
 }
 
-// keep moves a VM's system disk to a new rollback-disk VM.
-func (w *World) keep(h *Host, s *homelabv1.Step, vm *VM) {
+// retainSystemDisk moves a VM's system disk to a new rollback-disk VM.
+func (w *World) retainSystemDisk(h *Host, s *homelabv1.Step, vm *VM) {
 	name := w.Memory[vm.Guest].RollbackDiskVM.Name
 	uuid := w.Memory[vm.Guest].RollbackDiskVM.UUID
 	w.checkNewVM(h, &homelabv1.Step{Id: s.GetId(), Guest: name, Vmid: s.GetHolderVmid()})
@@ -280,8 +280,8 @@ func (w *World) keep(h *Host, s *homelabv1.Step, vm *VM) {
 	vm.Hardware.SystemDisk = nil
 }
 
-// free frees a system disk that was retained.
-func (w *World) free(h *Host, s *homelabv1.Step, how Outcome) error {
+// freeRetainedDisk frees a system disk that was retained.
+func (w *World) freeRetainedDisk(h *Host, s *homelabv1.Step, how Outcome) error {
 	vm := h.VMs[s.GetVmid()]
 	if vm == nil {
 		return nil
@@ -289,12 +289,12 @@ func (w *World) free(h *Host, s *homelabv1.Step, how Outcome) error {
 
 	kept, ok := mark.KeptOf(vm.Guest)
 	if !ok || vm.UUID != s.GetUuid() || kept.Until.After(w.Now) {
-		w.violate("step %s frees VM %d, which keeps no disk whose time is over", s.GetId(), vm.VMID)
+		w.recordViolation("step %s frees VM %d, which keeps no disk whose time is over", s.GetId(), vm.VMID)
 		return errStep
 	}
 	for _, other := range h.VMs {
 		if other.Guest == kept.Guest && other.Hardware.GetSystemDisk() == nil {
-			w.violate("step %s frees the only system disk of %s", s.GetId(), kept.Guest)
+			w.recordViolation("step %s frees the only system disk of %s", s.GetId(), kept.Guest)
 			return errStep
 		}
 	}
@@ -309,23 +309,23 @@ func (w *World) free(h *Host, s *homelabv1.Step, how Outcome) error {
 
 func (w *World) checkData(s *homelabv1.Step) {
 	if lost := w.lostData(); lost != "" {
-		w.violate("step %s loses the data volume %s", s.GetId(), lost)
+		w.recordViolation("step %s loses the data volume %s", s.GetId(), lost)
 	}
 }
 
-// detach moves data disks to the placeholder VM, which it creates if needed.
-func (w *World) detach(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
+// detachDisks moves data disks to the placeholder VM, which it creates if needed.
+func (w *World) detachDisks(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	vmid := s.GetHolderVmid()
 	uuid := cmp.Or(s.GetHolderUuid(), w.Memory[vm.Guest].Holder.UUID)
 	if vm.Power != homelabv1.Power_POWER_STOPPED {
-		w.violate("step %s takes disks from VM %d, which runs", s.GetId(), vm.VMID)
+		w.recordViolation("step %s takes disks from VM %d, which runs", s.GetId(), vm.VMID)
 		return errStep
 	}
 
 	placeholder := h.VMs[vmid]
 	switch {
 	case placeholder != nil && placeholder.UUID != uuid:
-		w.violate("step %s moves disks to VM %d, which is not our holder", s.GetId(), placeholder.VMID)
+		w.recordViolation("step %s moves disks to VM %d, which is not our holder", s.GetId(), placeholder.VMID)
 		return errStep
 	case placeholder == nil:
 		w.checkNewVM(h, &homelabv1.Step{Id: s.GetId(), Guest: assess.HolderName(vm.Guest), Vmid: vmid})
@@ -336,7 +336,7 @@ func (w *World) detach(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 		h.VMs[placeholder.VMID] = placeholder
 	}
 
-	w.move(vm, placeholder, s.GetSlots(), how)
+	w.moveDisks(vm, placeholder, s.GetSlots(), how)
 	w.checkData(s)
 	if how == Killed {
 		return errStep
@@ -344,8 +344,8 @@ func (w *World) detach(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	return nil
 }
 
-// move moves disks between VMs. A killed step moves only the first.
-func (w *World) move(from, to *VM, slots []string, how Outcome) {
+// moveDisks moves disks between VMs. A killed step moves only the first.
+func (w *World) moveDisks(from, to *VM, slots []string, how Outcome) {
 	for _, slot := range slots {
 		if volume, ok := from.Unused[slot]; ok {
 			to.addUnused(volume)
@@ -360,13 +360,13 @@ func (w *World) move(from, to *VM, slots []string, how Outcome) {
 			to.DataDisks = map[string]string{}
 		}
 		if other := to.DataDisks[slot]; other != "" {
-			w.violate("disk %s of VM %d is moved over %s of VM %d", slot, from.VMID, other, to.VMID)
+			w.recordViolation("disk %s of VM %d is moved over %s of VM %d", slot, from.VMID, other, to.VMID)
 			return
 		}
 
 		to.DataDisks[slot] = volume
 		delete(from.DataDisks, slot)
-		at := diskAt(from.Hardware.GetDataDisks(), slot)
+		at := indexOfSlot(from.Hardware.GetDataDisks(), slot)
 		to.Hardware.DataDisks = append(to.Hardware.DataDisks, from.Hardware.GetDataDisks()[at])
 		from.Hardware.DataDisks = slices.Delete(slices.Clone(from.Hardware.GetDataDisks()), at, at+1)
 		if how == Killed {
@@ -375,18 +375,18 @@ func (w *World) move(from, to *VM, slots []string, how Outcome) {
 	}
 }
 
-func (w *World) attach(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
+func (w *World) attachDisks(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	if placeholder := h.VMs[s.GetHolderVmid()]; placeholder != nil {
 		if placeholder.Guest != assess.HolderName(vm.Guest) {
-			w.violate("step %s takes disks from VM %d, which is not our holder", s.GetId(), placeholder.VMID)
+			w.recordViolation("step %s takes disks from VM %d, which is not our holder", s.GetId(), placeholder.VMID)
 			return errStep
 		}
 		if len(s.GetSlots()) > 0 && vm.Power != homelabv1.Power_POWER_STOPPED {
-			w.violate("step %s gives disks to VM %d, which runs", s.GetId(), vm.VMID)
+			w.recordViolation("step %s gives disks to VM %d, which runs", s.GetId(), vm.VMID)
 			return errStep
 		}
 
-		w.move(placeholder, vm, s.GetSlots(), how)
+		w.moveDisks(placeholder, vm, s.GetSlots(), how)
 		if how == Killed {
 			return errStep
 		}

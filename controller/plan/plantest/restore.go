@@ -16,13 +16,13 @@ func (w *World) GiveUpCluster(p *homelabv1.Plan, snap *homelabv1.Snapshot) {
 			vm.Data = false
 			vm.Active = false
 			vm.Installation = nil
-			w.succeeded(w.run, s, vm)
+			w.recordStepResult(w.run, s, vm)
 		}
 	}
 
 	for name, rec := range w.Memory {
 		if rec.Joined {
-			_ = w.write(records.Write{Guest: name, Change: records.MarkClusterAbandoned}) // that change refuses nothing
+			_ = w.storeWrites(records.Write{Guest: name, Change: records.MarkClusterAbandoned}) // that change refuses nothing
 		}
 	}
 	w.Members = nil
@@ -48,15 +48,15 @@ func (w *World) dropUnusedRestore() {
 	}
 }
 
-// savedIn reports whether a snapshot is recorded for the guest of a VM.
-func (w *World) savedIn(vm *VM) bool {
+// hasSnapshot reports whether a snapshot is recorded for the guest of a VM.
+func (w *World) hasSnapshot(vm *VM) bool {
 	return assess.KeepsAgents(w.Cluster) && w.Cluster.GetFirstGuest() == vm.Guest
 }
 
-func (w *World) restore(s *homelabv1.Step, vm *VM, how Outcome) error {
+func (w *World) restoreCluster(s *homelabv1.Step, vm *VM, how Outcome) error {
 	switch {
-	case !w.savedIn(vm) || vm.Data:
-		w.violate("step %s has no snapshot, or overwrites the data of a cluster", s.GetId())
+	case !w.hasSnapshot(vm) || vm.Data:
+		w.recordViolation("step %s has no snapshot, or overwrites the data of a cluster", s.GetId())
 		return errStep
 	case !vm.Booted || vm.Mute || how == Killed:
 		return errStep

@@ -17,8 +17,8 @@ func (w *World) configOf(g *spec.Guest) map[string]string {
 	return k3s.Comparable(k3s.OfRole(g.K3s.Role, w.Spec.K3s.ConfigOf(g.K3s)))
 }
 
-// equip gives a new node the settings of the Spec.
-func (w *World) equip(m *Member) {
+// applyK3sSettings gives a new node the settings of the Spec.
+func (w *World) applyK3sSettings(m *Member) {
 	g := w.guest(m.VM.Guest)
 	if g.K3s == nil || w.Spec.K3s == nil {
 		return
@@ -28,16 +28,16 @@ func (w *World) equip(m *Member) {
 	m.Taints = g.K3s.Taints
 }
 
-// update changes the k3s of a node to what the step says. interrupted is true if an earlier update has not ended.
-func (w *World) update(s *homelabv1.Step, vm *VM, interrupted bool, how Outcome) error {
+// updateK3s changes the k3s of a node to what the step says. interrupted is true if an earlier update has not ended.
+func (w *World) updateK3s(s *homelabv1.Step, vm *VM, interrupted bool, how Outcome) error {
 	m := w.Members[w.nodeName(vm.Guest)]
-	if m == nil || m.VM != vm || (!w.up(vm) && !interrupted) {
-		w.violate("step %s changes k3s of %s, which is no healthy member", s.GetId(), vm.Guest)
+	if m == nil || m.VM != vm || (!w.isK3sUp(vm) && !interrupted) {
+		w.recordViolation("step %s changes k3s of %s, which is no healthy member", s.GetId(), vm.Guest)
 		return errStep
 	}
 	for node, other := range w.Members {
-		if other != m && !w.up(other.VM) && !w.guest(other.VM.Guest).Standby() {
-			w.violate("step %s restarts k3s while %s is down", s.GetId(), node)
+		if other != m && !w.isK3sUp(other.VM) && !w.guest(other.VM.Guest).Standby() {
+			w.recordViolation("step %s restarts k3s while %s is down", s.GetId(), node)
 		}
 	}
 	if how == Killed {
@@ -63,8 +63,8 @@ func (w *World) update(s *homelabv1.Step, vm *VM, interrupted bool, how Outcome)
 	return nil
 }
 
-// label sets labels and taints of a Node.
-func (w *World) label(s *homelabv1.Step, m *Member) {
+// labelNode sets labels and taints of a Node.
+func (w *World) labelNode(s *homelabv1.Step, m *Member) {
 	for _, c := range s.GetChanges() {
 		list := &m.Labels
 		if setting.Parse(c).Is(setting.K3sTaints) {

@@ -20,7 +20,7 @@ import (
 func (w *World) hardware(g *spec.Guest, host string, r records.Guest) *homelabv1.Hardware {
 	hw, err := change.Hardware(w.Spec, w.Spec.Hosts[host], g, r.MACs, r.MemoryBytes)
 	if err != nil {
-		w.violate("%s is to be on %s, which lacks something: %v", g.Name, host, err)
+		w.recordViolation("%s is to be on %s, which lacks something: %v", g.Name, host, err)
 		hw = &homelabv1.Hardware{}
 	}
 	if hw.GetMemoryBytes() == 0 {
@@ -29,11 +29,11 @@ func (w *World) hardware(g *spec.Guest, host string, r records.Guest) *homelabv1
 	return proto.Clone(hw).(*homelabv1.Hardware) // it shares lists with the Spec
 }
 
-// settings applies a step's changes to a VM. A killed step applies only the first. applied is what the VM got last.
-func (w *World) settings(h *Host, s *homelabv1.Step, vm *VM, applied *homelabv1.Hardware, how Outcome) {
+// applySettings applies a step's changes to a VM. A killed step applies only the first. applied is what the VM got last.
+func (w *World) applySettings(h *Host, s *homelabv1.Step, vm *VM, applied *homelabv1.Hardware, how Outcome) {
 	wanted := w.Spec.Guests[vm.Guest]
 	if wanted == nil {
-		w.violate("step %s changes %s, which the Spec does not name", s.GetId(), vm.Guest)
+		w.recordViolation("step %s changes %s, which the Spec does not name", s.GetId(), vm.Guest)
 		return
 	}
 
@@ -44,17 +44,17 @@ func (w *World) settings(h *Host, s *homelabv1.Step, vm *VM, applied *homelabv1.
 	for _, c := range s.GetChanges() {
 		switch {
 		case c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_LIVE && c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_RESTART:
-			w.violate("step %s changes %s, which costs %s", s.GetId(), c.GetSetting(), c.GetCost())
+			w.recordViolation("step %s changes %s, which costs %s", s.GetId(), c.GetSetting(), c.GetCost())
 		case setting.Parse(c).IsInGuest():
 			if !vm.Booted || vm.Power != homelabv1.Power_POWER_RUNNING {
-				w.violate("step %s changes %s in VM %d, which has not booted", s.GetId(), c.GetSetting(), vm.VMID)
+				w.recordViolation("step %s changes %s in VM %d, which has not booted", s.GetId(), c.GetSetting(), vm.VMID)
 			}
 			vm.Inside[c.GetSetting()] = inside[c.GetSetting()]
 			if setting.Parse(c).IsAddress() {
 				vm.configureAddresses(w.hardware(wanted, h.Name, r))
 			}
 		default:
-			w.set(s, vm, c, target)
+			w.applySetting(s, vm, c, target)
 		}
 		if how == Killed {
 			return
@@ -65,8 +65,8 @@ func (w *World) settings(h *Host, s *homelabv1.Step, vm *VM, applied *homelabv1.
 // proxmoxKeys maps settings to the keys under which Proxmox lists them as pending.
 var proxmoxKeys = map[string]string{"cpus": "cores", "pci": "hostpci0"}
 
-// set changes one setting of a VM.
-func (w *World) set(s *homelabv1.Step, vm *VM, c *homelabv1.Change, target *homelabv1.Hardware) {
+// applySetting changes one setting of a VM.
+func (w *World) applySetting(s *homelabv1.Step, vm *VM, c *homelabv1.Change, target *homelabv1.Hardware) {
 	hw := vm.Hardware
 	setting := c.GetSetting()
 	name, part, _ := strings.Cut(setting, ".")
@@ -74,12 +74,12 @@ func (w *World) set(s *homelabv1.Step, vm *VM, c *homelabv1.Change, target *home
 	case setting == "backup", part == "backup":
 		vm.Hardware = WithBackups(hw)
 		for _, d := range diskslot.AllDisks(WithBackups(target)) {
-			if i := diskAt(diskslot.AllDisks(vm.Hardware), d.GetSlot()); i >= 0 && (part == "" || d.GetSlot() == name) {
+			if i := indexOfSlot(diskslot.AllDisks(vm.Hardware), d.GetSlot()); i >= 0 && (part == "" || d.GetSlot() == name) {
 				diskslot.AllDisks(vm.Hardware)[i].Backup = d.GetBackup()
 			}
 		}
 	case strings.HasPrefix(name, "scsi") && part != "":
-		diskslot.AllDisks(hw)[diskAt(diskslot.AllDisks(hw), name)].Options = diskslot.AllDisks(target)[diskAt(diskslot.AllDisks(target), name)].GetOptions()
+		diskslot.AllDisks(hw)[indexOfSlot(diskslot.AllDisks(hw), name)].Options = diskslot.AllDisks(target)[indexOfSlot(diskslot.AllDisks(target), name)].GetOptions()
 	case strings.HasPrefix(name, "scsi"):
 		w.setDisk(s, vm, name, target)
 	case strings.HasPrefix(name, "net"):
@@ -107,7 +107,7 @@ func (w *World) set(s *homelabv1.Step, vm *VM, c *homelabv1.Change, target *home
 		hw.Onboot = target.GetOnboot()
 		vm.OnBoot = target.GetOnboot()
 	default:
-		w.violate("step %s changes %s, which no VM has", s.GetId(), setting)
+		w.recordViolation("step %s changes %s, which no VM has", s.GetId(), setting)
 	}
 
 	if c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART && vm.Power != homelabv1.Power_POWER_STOPPED {
@@ -132,7 +132,7 @@ func (w *World) setNIC(s *homelabv1.Step, vm *VM, name string, target *homelabv1
 		replugs := have[i].GetMtu() != want[i].GetMtu() || have[i].GetOptions()["queues"] != want[i].GetOptions()["queues"]
 		inThisStep := slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool { return c.GetSetting() == name || c.GetSetting() == name+".queues" })
 		if replugs && inThisStep && vm.Power != homelabv1.Power_POWER_STOPPED {
-			w.violate("step %s unplugs %s of VM %d while it runs", s.GetId(), name, vm.VMID)
+			w.recordViolation("step %s unplugs %s of VM %d while it runs", s.GetId(), name, vm.VMID)
 		}
 		have[i] = want[i]
 	}
@@ -155,7 +155,7 @@ func WithBackups(hw *homelabv1.Hardware) *homelabv1.Hardware {
 	return hw
 }
 
-func diskAt(disks []*homelabv1.Disk, slot string) int {
+func indexOfSlot(disks []*homelabv1.Disk, slot string) int {
 	return slices.IndexFunc(disks, func(d *homelabv1.Disk) bool { return d.GetSlot() == slot })
 }
 
@@ -163,24 +163,24 @@ func diskAt(disks []*homelabv1.Disk, slot string) int {
 func (w *World) setDisk(s *homelabv1.Step, vm *VM, slot string, target *homelabv1.Hardware) {
 	if slot == diskslot.System {
 		if target.GetSystemDisk().GetSizeBytes() < vm.Hardware.GetSystemDisk().GetSizeBytes() {
-			w.violate("step %s shrinks the disk of VM %d", s.GetId(), vm.VMID)
+			w.recordViolation("step %s shrinks the disk of VM %d", s.GetId(), vm.VMID)
 		}
 		vm.Hardware.SystemDisk.SizeBytes = target.GetSystemDisk().GetSizeBytes()
 		return
 	}
 
-	have := diskAt(vm.Hardware.GetDataDisks(), slot)
-	want := diskAt(target.GetDataDisks(), slot)
+	have := indexOfSlot(vm.Hardware.GetDataDisks(), slot)
+	want := indexOfSlot(target.GetDataDisks(), slot)
 	switch {
 	case want < 0:
-		w.violate("step %s unplugs disk %s of VM %d, and leaves it where the VM's destruction frees it", s.GetId(), slot, vm.VMID)
+		w.recordViolation("step %s unplugs disk %s of VM %d, and leaves it where the VM's destruction frees it", s.GetId(), slot, vm.VMID)
 	case slices.Contains(vm.Plugged, slot):
-		w.violate("step %s changes %s of VM %d, which belongs to another VMID", s.GetId(), slot, vm.VMID)
+		w.recordViolation("step %s changes %s of VM %d, which belongs to another VMID", s.GetId(), slot, vm.VMID)
 	case have < 0:
 		w.addDisk(vm, target.GetDataDisks()[want])
 	default:
 		if target.GetDataDisks()[want].GetSizeBytes() < vm.Hardware.GetDataDisks()[have].GetSizeBytes() {
-			w.violate("step %s shrinks disk %s of VM %d", s.GetId(), slot, vm.VMID)
+			w.recordViolation("step %s shrinks disk %s of VM %d", s.GetId(), slot, vm.VMID)
 		}
 		vm.Hardware.DataDisks[have] = target.GetDataDisks()[want]
 	}

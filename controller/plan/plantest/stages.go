@@ -51,7 +51,7 @@ func (w *World) Request(op *assess.Operation, noRestart bool, watcher Watcher) b
 		return Fails
 	})
 
-	w.survey(w.Spec)
+	w.observeAndRecord(w.Spec)
 	return ok && !IsBlocked(p)
 }
 
@@ -64,7 +64,7 @@ func IsBlocked(p *homelabv1.Plan) bool {
 // Maintain runs an update or a reboot until a part fails or is held up, and reports whether none was. Unlike the engine it makes no
 // preview, so that each part must refuse by itself.
 func (w *World) Maintain(ask plan.MaintenanceRequest, watcher Watcher) bool {
-	seen := w.survey(w.Spec)
+	seen := w.observeAndRecord(w.Spec)
 	want := w.Desired()
 	want.Inspection = w.Inspect(!ask.Reboots)
 

@@ -190,7 +190,7 @@ func Unknown(why string) *homelabv1.Fact {
 	return &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: why}
 }
 
-func fact(is bool, why string) *homelabv1.Fact {
+func factOf(is bool, why string) *homelabv1.Fact {
 	if is {
 		return Yes()
 	}
@@ -231,7 +231,7 @@ func (w *World) Plan() *homelabv1.Plan { return w.PlanWith(func(*assess.Desired)
 func (w *World) PlanWith(ask func(*assess.Desired)) *homelabv1.Plan {
 	var asked assess.Desired
 	ask(&asked)
-	seen := w.survey(asked.Last)
+	seen := w.observeAndRecord(asked.Last)
 	want := w.Desired()
 	ask(&want)
 	return plan.Make(want, seen, w.Now)
@@ -240,7 +240,7 @@ func (w *World) PlanWith(ask func(*assess.Desired)) *homelabv1.Plan {
 // Votes reports whether a guest is a voter whose k3s works.
 func (w *World) Votes(guest string) bool {
 	m := w.Members[w.nodeName(guest)]
-	return m != nil && m.Server && !m.Learner && w.up(m.VM)
+	return m != nil && m.Server && !m.Learner && w.isK3sUp(m.VM)
 }
 
 // Watch advances the clock by d, as if the controller had observed the unchanged world throughout.
@@ -264,8 +264,8 @@ func (w *World) Watch(d time.Duration) {
 func (w *World) Make(guest string, vmid int32) *VM {
 	g := w.Spec.Guests[guest]
 	s := &homelabv1.Step{Action: homelabv1.Action_ACTION_CREATE, Guest: guest, Host: g.Host, Vmid: vmid, Generation: 1}
-	if err := w.begin(w.withoutPlan(), s); err != nil {
-		w.violate("%s cannot be made: %v", guest, err)
+	if err := w.recordStepStart(w.runWithoutPlan(), s); err != nil {
+		w.recordViolation("%s cannot be made: %v", guest, err)
 	}
 	vm := w.newVM(g, w.Memory[guest])
 	w.Hosts[g.Host].VMs[vmid] = vm
@@ -315,7 +315,7 @@ func (w *World) member(vm *VM) *Member {
 	w.number++
 	m := &Member{Node: w.nodeName(vm.Guest), VM: vm, Server: g.IsServer(), ID: fmt.Sprintf("%x", 0xa000+w.number), Version: w.Spec.K3s.Version, Address: vm.Address()}
 	w.Members[m.Node] = m
-	w.equip(m)
+	w.applyK3sSettings(m)
 	return m
 }
 
@@ -329,8 +329,8 @@ func (w *World) HostOf(vm *VM) *Host {
 	return nil
 }
 
-// up reports whether k3s works in a VM. k3s does not start with an address that its guest no longer has.
-func (w *World) up(vm *VM) bool {
+// isK3sUp reports whether k3s works in a VM. k3s does not start with an address that its guest no longer has.
+func (w *World) isK3sUp(vm *VM) bool {
 	h := w.HostOf(vm)
 	if m := w.Members[w.nodeName(vm.Guest)]; m != nil && m.VM == vm && m.Address != vm.Address() {
 		return false
@@ -347,7 +347,7 @@ func (w *World) Quorum() (voters, healthy int, ok bool) {
 			continue
 		}
 		voters++
-		if w.up(m.VM) {
+		if w.isK3sUp(m.VM) {
 			healthy++
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"github.com/homeiac/homelab/controller/plan/decide"
 )
 
-// gates puts the wait for workloads and the verify commands before each interruption of a guest that works. Otherwise they come
+// healthChecks puts the wait for workloads and the verify commands before each interruption of a guest that works. Otherwise they come
 // last in a plan.
-type gates struct {
+type healthChecks struct {
 	checks map[string][]*decide.Decision // by guest
 	// left are the checks that an earlier run has left, and due are those of the guests that this plan has interrupted. The health check
 	// before an interruption removes them from these lists.
@@ -18,8 +18,8 @@ type gates struct {
 	since     []*Task                   // the checks since the latest interruption
 }
 
-func newGates(st *assess.State, decisions []*decide.Decision) gates {
-	ga := gates{checks: map[string][]*decide.Decision{}, passed: map[*decide.Decision]bool{}}
+func newHealthChecks(st *assess.State, decisions []*decide.Decision) healthChecks {
+	ga := healthChecks{checks: map[string][]*decide.Decision{}, passed: map[*decide.Decision]bool{}}
 	for _, d := range decisions {
 		if d.Kind == decide.AwaitWorkloads { // what an earlier run has left is awaited by the step that is gated
 			ga.checks[d.Guest.Name] = append(ga.checks[d.Guest.Name], d)
@@ -41,13 +41,13 @@ func newGates(st *assess.State, decisions []*decide.Decision) gates {
 	return ga
 }
 
-func (ga *gates) enter(q *queue, t *Task) {
+func (ga *healthChecks) enter(q *queue, t *Task) {
 	if t.Gate != nil {
-		ga.open(q, t)
+		ga.awaitDueChecks(q, t)
 	}
 	if t.Kind == decide.VerifyCluster {
 		t.await(q.last[t.Via.Name], Done)
-		t.Via = q.present(t.Via)
+		t.Via = q.currentGuest(t.Via)
 	}
 
 	if !t.TakesTurn() {
@@ -63,8 +63,8 @@ func (ga *gates) enter(q *queue, t *Task) {
 	}
 }
 
-// open makes a task wait for all checks that are due.
-func (ga *gates) open(q *queue, t *Task) {
+// awaitDueChecks makes a task wait for all checks that are due.
+func (ga *healthChecks) awaitDueChecks(q *queue, t *Task) {
 	var excused []*decide.Decision
 	for _, check := range ga.left {
 		if mayCure(t, check) {
@@ -74,12 +74,12 @@ func (ga *gates) open(q *queue, t *Task) {
 		first := *check
 		first.Precedes = t.Kind
 		ga.passed[check] = true
-		ga.check(q, first)
+		ga.addCheck(q, first)
 	}
 
 	for _, check := range ga.due {
 		ga.passed[check] = true
-		ga.check(q, *check)
+		ga.addCheck(q, *check)
 	}
 	ga.left = excused
 	ga.due = nil
@@ -88,7 +88,7 @@ func (ga *gates) open(q *queue, t *Task) {
 	if t.Gate.Via != nil && !checked {
 		first := decide.Decision{Guest: t.Guest, Kind: decide.VerifyCluster, Details: decide.Details{Via: t.Gate.Via, Precedes: t.Kind}}
 		if !mayCure(t, &first) {
-			ga.check(q, first)
+			ga.addCheck(q, first)
 		}
 	}
 
@@ -96,7 +96,7 @@ func (ga *gates) open(q *queue, t *Task) {
 		t.await(c, Done)
 	}
 	if q.st.Desired.Operation.Reboot() != nil && !t.TakesTurn() {
-		t.await(q.turns.last, Done)
+		t.await(q.interruptions.last, Done)
 	}
 }
 
@@ -114,20 +114,20 @@ func mayCure(t *Task, check *decide.Decision) bool {
 	return g.Record.ClusterUnverified && (own || !check.Guest.Record.ClusterUnverified)
 }
 
-// check adds a check, after the latest interruption.
-func (ga *gates) check(q *queue, d decide.Decision) {
-	d.Guest = q.present(d.Guest)
+// addCheck adds a check, after the latest interruption.
+func (ga *healthChecks) addCheck(q *queue, d decide.Decision) {
+	d.Guest = q.currentGuest(d.Guest)
 	c := &Task{Decision: &d}
 	if d.Via != nil {
-		c.Via = q.present(d.Via)
-		c.await(q.turns.last, Done)
+		c.Via = q.currentGuest(d.Via)
+		c.await(q.interruptions.last, Done)
 	}
 	q.push(c)
 	ga.since = append(ga.since, c)
 }
 
-// present returns a guest as the tasks so far leave it.
-func (q *queue) present(g *assess.Guest) *assess.Guest {
+// currentGuest returns a guest as the tasks so far leave it.
+func (q *queue) currentGuest(g *assess.Guest) *assess.Guest {
 	if last := q.last[g.Name]; last != nil {
 		return last.Outcome()
 	}

@@ -22,7 +22,7 @@ type point struct {
 func (j *joins) enter(q *queue, t *Task) {
 	if !j.interruptionsOver && phaseOf(t.Decision) > migration {
 		j.interruptionsOver = true
-		if back := q.turns.serversBack(q); back != nil {
+		if back := q.interruptions.lastServerReturn(q); back != nil {
 			j.servers = point{back, Done}
 		} else if j.agents.task != nil {
 			j.servers = j.agents

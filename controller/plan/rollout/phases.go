@@ -105,8 +105,8 @@ func mayGoFirst(d *decide.Decision) bool {
 	return d.Doubt != decide.NoDoubt && !followsServers
 }
 
-// byPhase returns the decisions that are not blocked, sorted by phase and otherwise in their order.
-func byPhase(decisions []*decide.Decision) []*decide.Decision {
+// sortedByPhase returns the decisions that are not blocked, sorted by phase and otherwise in their order.
+func sortedByPhase(decisions []*decide.Decision) []*decide.Decision {
 	var sorted [protection + 1][]*decide.Decision
 	for _, d := range decisions {
 		if !d.Blocked.Blocks() && !d.IsEmpty() {

@@ -54,17 +54,17 @@ const (
 // Order returns the decisions that are not blocked, as tasks. The tasks of one guest are in the order in which they run.
 func Order(st *assess.State, decisions []*decide.Decision) []*Task {
 	q := &queue{st: st, last: map[string]*Task{}, booted: map[string]*Task{}, woken: map[string]bool{}}
-	ordered := byPhase(decisions)
-	q.gates = newGates(st, ordered)
+	ordered := sortedByPhase(decisions)
+	q.healthChecks = newHealthChecks(st, ordered)
 
 	for _, d := range ordered {
-		if q.gates.passed[d] {
+		if q.healthChecks.passed[d] {
 			continue
 		}
 		t := &Task{Decision: d}
-		q.turns.enter(q, t)
-		q.gates.enter(q, t)
-		q.turns.note(t)
+		q.interruptions.enter(q, t)
+		q.healthChecks.enter(q, t)
+		q.interruptions.recordInterruption(t)
 		q.joins.enter(q, t)
 		q.safeguards.enter(t)
 		q.awaitPrerequisites(t)
@@ -79,14 +79,14 @@ func Order(st *assess.State, decisions []*decide.Decision) []*Task {
 
 // queue holds the tasks so far, and the state of each ordering rule.
 type queue struct {
-	st           *assess.State
-	tasks        []*Task
-	last, booted map[string]*Task // by guest: its latest task, and its latest one that awaits a boot
-	woken        map[string]bool  // the guests that a task starts
-	turns        turns
-	gates        gates
-	joins        joins
-	safeguards   safeguards
+	st            *assess.State
+	tasks         []*Task
+	last, booted  map[string]*Task // by guest: its latest task, and its latest one that awaits a boot
+	woken         map[string]bool  // the guests that a task starts
+	interruptions interruptions
+	healthChecks  healthChecks
+	joins         joins
+	safeguards    safeguards
 }
 
 func (q *queue) push(t *Task) {

@@ -23,10 +23,10 @@ func (a startPlace) compare(b startPlace) int {
 	return cmp.Or(cmp.Compare(a.order, b.order), cmp.Compare(a.rank, b.rank))
 }
 
-// inStartOrder divides tasks into groups, in Proxmox's start order. If the whole cluster goes or comes, its servers are in one group,
+// groupByStartOrder divides tasks into groups, in Proxmox's start order. If the whole cluster goes or comes, its servers are in one group,
 // before all agents: their pods need the API to give back their volumes, and a server exits when it loses its quorum.
 // A NAS comes before the first guest that has a disk on it.
-func inStartOrder(st *assess.State, tasks []*Task) (groups [][]*Task) {
+func groupByStartOrder(st *assess.State, tasks []*Task) (groups [][]*Task) {
 	firstMember := int32(math.MaxInt32)
 	for _, t := range tasks {
 		if t.Guest.Want.K3s != nil {
@@ -70,7 +70,7 @@ func inStartOrder(st *assess.State, tasks []*Task) (groups [][]*Task) {
 // Guests with the same place stop together. A server also waits until the servers that moved away are back.
 func stopInOrder(q *queue) {
 	var stops []*Task
-	before := slices.Clone(q.gates.since)
+	before := slices.Clone(q.healthChecks.since)
 	for _, t := range q.tasks {
 		switch {
 		case t.Kind == decide.Drain:
@@ -78,19 +78,19 @@ func stopInOrder(q *queue) {
 		case stopsInOrder(t.Decision):
 			stops = append(stops, t)
 		case isLastSnapshot(t): // a check may take hours
-			for _, check := range q.gates.since {
+			for _, check := range q.healthChecks.since {
 				t.await(check, Done)
 			}
 		}
 	}
 
-	for _, group := range slices.Backward(inStartOrder(q.st, stops)) {
+	for _, group := range slices.Backward(groupByStartOrder(q.st, stops)) {
 		for _, t := range group {
 			for _, other := range before {
 				t.await(other, Done)
 			}
 			if t.Guest.Want.IsServer() {
-				t.await(q.turns.serversBack(q), Done)
+				t.await(q.interruptions.lastServerReturn(q), Done)
 			}
 		}
 		before = group
@@ -105,7 +105,7 @@ func startAllInOrder(q *queue) {
 			starts = append(starts, t)
 		}
 	}
-	for _, group := range inStartOrder(q.st, starts) {
+	for _, group := range groupByStartOrder(q.st, starts) {
 		for _, t := range group {
 			for _, other := range before {
 				t.await(other, Booted)
@@ -129,7 +129,7 @@ func startInOrder(q *queue) {
 	}
 
 	var earlier []*Task
-	for _, group := range inStartOrder(q.st, starts) {
+	for _, group := range groupByStartOrder(q.st, starts) {
 		for _, t := range group {
 			nas := q.st.NASOf(t.Guest)
 			for _, other := range earlier {

@@ -5,16 +5,16 @@ import (
 	"github.com/homeiac/homelab/controller/plan/decide"
 )
 
-// turns lets guests be interrupted one at a time. Each interruption waits until the guest of the previous one is
+// interruptions lets guests be interrupted one at a time. Each interruption waits until the guest of the previous one is
 // back. After a recreation or a restart, that guest must also stay healthy for its soak time, unless etcd is full.
-type turns struct {
+type interruptions struct {
 	last    *Task   // the latest interruption
 	server  bool    // some interruption so far takes a server away
 	soaking []*Task // the soaks of guests that an earlier run interrupted
 	moves   []*Task // the migrations so far
 }
 
-func (tu *turns) enter(q *queue, t *Task) {
+func (tu *interruptions) enter(q *queue, t *Task) {
 	if t.Kind == decide.Soak {
 		tu.soaking = append(tu.soaking, t)
 	}
@@ -49,8 +49,8 @@ func needsSoak(st *assess.State, t *Task) bool {
 	return t.Kind == decide.Recreate || t.Kind == decide.Install || t.Restarting != nil
 }
 
-// note makes a task the latest interruption, if it is one.
-func (tu *turns) note(t *Task) {
+// recordInterruption makes a task the latest interruption, if it is one.
+func (tu *interruptions) recordInterruption(t *Task) {
 	if t.TakesTurn() {
 		takesServer := t.Disrupts != decide.NoDisruption && t.Outcome().Want.IsServer()
 		tu.last = t
@@ -62,7 +62,7 @@ func (tu *turns) note(t *Task) {
 }
 
 // enterMove lets a move go on after an earlier one has failed, unless that one may have left another node stopped.
-func (tu *turns) enterMove(t *Task) {
+func (tu *interruptions) enterMove(t *Task) {
 	for _, earlier := range tu.moves {
 		if earlier.Disrupts != decide.StopsVM || !earlier.Guest.Want.IsK3sNode() || !t.Guest.Want.IsK3sNode() {
 			t.Despite = append(t.Despite, earlier.Decision)
@@ -71,8 +71,8 @@ func (tu *turns) enterMove(t *Task) {
 	tu.moves = append(tu.moves, t)
 }
 
-// serversBack returns the task after which no server is away, or nil if the plan interrupts none.
-func (tu *turns) serversBack(q *queue) *Task {
+// lastServerReturn returns the task after which no server is away, or nil if the plan interrupts none.
+func (tu *interruptions) lastServerReturn(q *queue) *Task {
 	if !tu.server {
 		return nil
 	}

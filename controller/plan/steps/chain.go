@@ -41,8 +41,8 @@ func (c *chain) add(s *homelabv1.Step) *homelabv1.Step {
 	return s
 }
 
-// next adds a step that waits for the guest's previous step.
-func (c *chain) next(s *homelabv1.Step) *homelabv1.Step {
+// addNext adds a step that waits for the guest's previous step.
+func (c *chain) addNext(s *homelabv1.Step) *homelabv1.Step {
 	if last := c.builder.last[s.GetGuest()]; last != "" {
 		s.After = []string{last}
 		s.Despite = c.toleratedFailures(last)
@@ -71,8 +71,8 @@ func (c *chain) toleratedFailures(last string) (ids []string) {
 	return nil
 }
 
-// draft returns a step for the guest that the host runs. It is not added yet.
-func (c *chain) draft(h *inventory.Host, do homelabv1.Action, reason string) *homelabv1.Step {
+// draftStep returns a step for the guest that the host runs. It is not added yet.
+func (c *chain) draftStep(h *inventory.Host, do homelabv1.Action, reason string) *homelabv1.Step {
 	g := c.guest
 	return &homelabv1.Step{
 		Id: action.Verb(do) + "/" + h.Name + "/" + g.Name, Action: do, Guest: g.Name, Host: h.Name,
@@ -80,14 +80,14 @@ func (c *chain) draft(h *inventory.Host, do homelabv1.Action, reason string) *ho
 	}
 }
 
-// step adds a step that the guest's own host runs.
-func (c *chain) step(do homelabv1.Action, reason string) *homelabv1.Step {
-	return c.next(c.draft(c.guest.Host, do, reason))
+// addStep adds a step that the guest's own host runs.
+func (c *chain) addStep(do homelabv1.Action, reason string) *homelabv1.Step {
+	return c.addNext(c.draftStep(c.guest.Host, do, reason))
 }
 
-// through adds a step for the guest that a server carries out.
-func (c *chain) through(server *assess.Guest, do homelabv1.Action, reason string) *homelabv1.Step {
-	s := c.next(c.draft(server.Host, do, reason))
+// addServerStep adds a step for the guest that a server carries out.
+func (c *chain) addServerStep(server *assess.Guest, do homelabv1.Action, reason string) *homelabv1.Step {
+	s := c.addNext(c.draftStep(server.Host, do, reason))
 	s.Through = server.Name
 	return s
 }
@@ -95,8 +95,8 @@ func (c *chain) through(server *assess.Guest, do homelabv1.Action, reason string
 // milestones are the actions that reach a milestone before the end of a chain.
 var milestones = map[rollout.Milestone]homelabv1.Action{rollout.Booted: homelabv1.Action_ACTION_BOOT, rollout.Updated: homelabv1.Action_ACTION_UPDATE}
 
-// reached returns the id of the step that reaches a milestone.
-func (c *chain) reached(m rollout.Milestone) string {
+// milestoneStepID returns the id of the step that reaches a milestone.
+func (c *chain) milestoneStepID(m rollout.Milestone) string {
 	for _, s := range c.steps {
 		if s.GetAction() == milestones[m] {
 			return s.GetId()

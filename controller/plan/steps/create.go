@@ -8,10 +8,10 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// create creates the VM, gives it its data disks back, and brings it up.
-func create(c *chain) {
+// createGuest creates the VM, gives it its data disks back, and brings it up.
+func createGuest(c *chain) {
 	n := c.Creation
-	s := c.step(homelabv1.Action_ACTION_CREATE, n.Reason)
+	s := c.addStep(homelabv1.Action_ACTION_CREATE, n.Reason)
 	s.Image = c.guest.Want.Image
 	s.ImageSha256 = n.ImageSHA256
 	s.Clone = n.Clone
@@ -19,8 +19,8 @@ func create(c *chain) {
 	s.TemplateVmid = n.TemplateVMID
 	s.TemplateUuid = n.TemplateUUID
 	returnDisks(c)
-	start(c, "the new VM")
-	comeBack(c)
+	startGuest(c, "the new VM")
+	mountAndRejoin(c)
 }
 
 func allowSnippets(c *chain) {
@@ -31,11 +31,11 @@ func allowSnippets(c *chain) {
 	})
 }
 
-func recreate(c *chain) {
-	destroy(c)
+func recreateGuest(c *chain) {
+	destroyGuest(c)
 	markRestored(c)
 	c.guest = c.Becomes
-	create(c)
+	createGuest(c)
 }
 
 // rollBack removes what an interrupted creation or destruction left.
@@ -49,20 +49,20 @@ func rollBack(c *chain) {
 	c.builder.last[id.GetGuest()] = s.GetId()
 }
 
-// rename writes the new name into the guest's VM, and then into the VMs that keep its disks.
-func rename(c *chain) {
+// renameGuest writes the new name into the guest's VM, and then into the VMs that keep its disks.
+func renameGuest(c *chain) {
 	r := c.Renaming
 	if r.VM {
-		s := c.draft(c.guest.Host, homelabv1.Action_ACTION_ADOPT, c.Reason)
+		s := c.draftStep(c.guest.Host, homelabv1.Action_ACTION_ADOPT, c.Reason)
 		s.Id = "adopt/" + s.GetHost() + "/" + r.To
 		s.Guest = r.To
 		s.Was = r.From
-		c.next(s)
+		c.addNext(s)
 	}
 
 	carry := func(at inventory.Place, what string) *homelabv1.Step {
 		vmid := at.VM.GetVmid()
-		return c.next(&homelabv1.Step{
+		return c.addNext(&homelabv1.Step{
 			Id: fmt.Sprintf("adopt/%s/%s/%d", at.Host, r.To, vmid), Action: homelabv1.Action_ACTION_ADOPT, Guest: r.To, Was: r.From, Host: at.Host,
 			Reason: fmt.Sprintf("VM %d retains %s of %s, and is renamed too", vmid, what, r.From), Vmid: vmid, Uuid: at.VM.GetUuid(), HolderVmid: vmid, HolderUuid: at.VM.GetUuid(),
 		})

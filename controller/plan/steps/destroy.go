@@ -10,28 +10,28 @@ import (
 	"github.com/homeiac/homelab/internal/pve/loss"
 )
 
-// destroy saves the VM's configuration, takes the guest out of the cluster, moves its data disks to the placeholder VM, and
+// destroyGuest saves the VM's configuration, takes the guest out of the cluster, moves its data disks to the placeholder VM, and
 // destroys the VM.
-func destroy(c *chain) {
+func destroyGuest(c *chain) {
 	g := c.guest
 	d := c.Destruction
 	snapshotBeforeLeaving(c)
-	save := c.step(homelabv1.Action_ACTION_SAVE, "the VM's configuration is saved on "+g.Host.Name)
+	save := c.addStep(homelabv1.Action_ACTION_SAVE, "the VM's configuration is saved on "+g.Host.Name)
 	save.Kept = d.Kept
 	save.Loss = d.Loss
 	saveCluster(c)
 
-	leave(c, func() {
+	leaveCluster(c, func() {
 		if c.Departure.First {
-			halt(c, "")
+			haltK3s(c, "")
 		}
-		c.step(homelabv1.Action_ACTION_STOP, c.Reason)
+		c.addStep(homelabv1.Action_ACTION_STOP, c.Reason)
 	})
 	if slots := g.Disks().Outgoing(); len(slots) > 0 {
 		moveDisks(c, homelabv1.Action_ACTION_DETACH, d.Holder, slots, fmt.Sprintf("the data disks (%s) are retained in VM %d", strings.Join(slots, ", "), d.Holder.VMID))
 	}
 
-	s := c.step(homelabv1.Action_ACTION_DESTROY, destroyReason(c))
+	s := c.addStep(homelabv1.Action_ACTION_DESTROY, destroyReason(c))
 	s.Destroys = true
 	s.Loss = d.Loss
 	if !g.Disks().GoWithVM() {
@@ -58,10 +58,10 @@ func destroyReason(c *chain) string {
 	return reason
 }
 
-// freeKept destroys the VM that keeps an old system disk.
-func freeKept(c *chain) {
+// freeRetainedDisk destroys the VM that keeps an old system disk.
+func freeRetainedDisk(c *chain) {
 	k := c.Kept
-	s := free(c, k.Host, k.Kept.Guest, k.VM, c.Reason)
+	s := addFreeStep(c, k.Host, k.Kept.Guest, k.VM, c.Reason)
 	s.Generation = k.Owner.Generation
 	s.Kept = k.Describe()
 }
@@ -73,18 +73,18 @@ func freePlaceholder(c *chain) {
 	if len(h.Disks()) == 0 {
 		reason = fmt.Sprintf("placeholder VM %d is empty", h.VM.GetVmid())
 	}
-	free(c, h.Host, h.Guest, h.VM, reason)
+	addFreeStep(c, h.Host, h.Guest, h.VM, reason)
 }
 
-// free adds the destruction of a VM that keeps disks of a guest. It waits for no step of the guest.
-func free(c *chain, host, guest string, vm *homelabv1.VirtualMachine, reason string) *homelabv1.Step {
+// addFreeStep adds the destruction of a VM that keeps disks of a guest. It waits for no step of the guest.
+func addFreeStep(c *chain, host, guest string, vm *homelabv1.VirtualMachine, reason string) *homelabv1.Step {
 	return c.add(&homelabv1.Step{
 		Id: fmt.Sprintf("free/%s/%s/%d", host, guest, vm.GetVmid()), Action: homelabv1.Action_ACTION_FREE, Guest: guest, Host: host, Reason: reason,
 		Vmid: vm.GetVmid(), Uuid: vm.GetUuid(), HolderVmid: vm.GetVmid(), HolderUuid: vm.GetUuid(), Destroys: true, Loss: loss.Of(vm),
 	})
 }
 
-func sweep(c *chain) {
+func removeHostKeys(c *chain) {
 	files := c.Sweeping
 	reason := "the private SSH host keys of deleted guests"
 	if len(files.Snippets) > 0 {
@@ -93,10 +93,10 @@ func sweep(c *chain) {
 	c.add(&homelabv1.Step{Id: "sweep/" + c.Host.Name, Action: homelabv1.Action_ACTION_SWEEP, Host: c.Host.Name, Reason: reason, SweptSnippets: files.Snippets, SweptKeys: files.Keys})
 }
 
-// freeData destroys a placeholder VM with the guest's data disks.
-func freeData(c *chain) {
+// freeDataDisks destroys a placeholder VM with the guest's data disks.
+func freeDataDisks(c *chain) {
 	placeholder := c.Freeing.Holder
-	s := c.next(c.draft(c.Host, homelabv1.Action_ACTION_FREE, fmt.Sprintf("permanently destroys the data disks and placeholder VM %d", placeholder.VMID)))
+	s := c.addNext(c.draftStep(c.Host, homelabv1.Action_ACTION_FREE, fmt.Sprintf("permanently destroys the data disks and placeholder VM %d", placeholder.VMID)))
 	s.HolderVmid = placeholder.VMID
 	s.HolderUuid = placeholder.UUID
 	s.Destroys = true

@@ -13,7 +13,7 @@ import (
 
 // moveDisks adds a step that detaches disks into another VM, or attaches them from it.
 func moveDisks(c *chain, do homelabv1.Action, other records.Holder, slots []string, reason string) *homelabv1.Step {
-	s := c.step(do, reason)
+	s := c.addStep(do, reason)
 	s.HolderVmid = other.VMID
 	s.HolderUuid = other.UUID
 	s.Slots = slots
@@ -32,18 +32,18 @@ func returnDisks(c *chain) {
 	}
 	moveDisks(c, homelabv1.Action_ACTION_ATTACH, r.Holder, r.Slots, reason)
 	if len(r.Growth) > 0 {
-		c.step(homelabv1.Action_ACTION_CHANGE, decide.ChangeTexts(r.Growth)).Changes = r.Growth
+		c.addStep(homelabv1.Action_ACTION_CHANGE, decide.ChangeTexts(r.Growth)).Changes = r.Growth
 	}
 }
 
-// undo takes the guest out of the cluster, swaps its system disk for the retained disk, and brings it back.
-func undo(c *chain) {
+// undoRecreation takes the guest out of the cluster, swaps its system disk for the retained disk, and brings it back.
+func undoRecreation(c *chain) {
 	away := c.Swap.Away
 	back := c.Swap.Back
 	snapshotBeforeLeaving(c)
-	leave(c, func() {
+	leaveCluster(c, func() {
 		if c.guest.Situation != assess.Stopped {
-			c.step(homelabv1.Action_ACTION_STOP, c.Reason)
+			c.addStep(homelabv1.Action_ACTION_STOP, c.Reason)
 		}
 	})
 
@@ -57,36 +57,36 @@ func undo(c *chain) {
 	attach.Kept = back.Describe()
 	attach.Restores = c.Swap.HasCluster
 
-	start(c, "with the old system disk")
+	startGuest(c, "with the old system disk")
 	if c.Swap.Cleans {
 		cleanOldDisk(c)
 	}
 	if c.Swap.HasCluster { // an old disk boots with its k3s disabled
-		mount(c)
-		c.step(homelabv1.Action_ACTION_RESTART, "with the cluster's data on the old disk")
+		mountDisks(c)
+		c.addStep(homelabv1.Action_ACTION_RESTART, "with the cluster's data on the old disk")
 		joinAgain(c)
 		return
 	}
-	comeBack(c)
+	mountAndRejoin(c)
 }
 
 // moveFiles checks that the files of folders fit onto their disks, drains a node, and moves them.
 func moveFiles(c *chain) {
 	r := c.Restarting
 	if c.Disrupts != decide.NoDisruption {
-		c.step(homelabv1.Action_ACTION_MOUNT, "format the disk if it is blank, and check that it has enough space and no files").Moves = c.Moves
+		c.addStep(homelabv1.Action_ACTION_MOUNT, "format the disk if it is blank, and check that it has enough space and no files").Moves = c.Moves
 	}
 	if r != nil && r.DrainVia != nil {
 		drainForRestart(c, r.DrainVia)
 	}
 
-	s := c.step(homelabv1.Action_ACTION_MOVE, c.Reason)
+	s := c.addStep(homelabv1.Action_ACTION_MOVE, c.Reason)
 	s.Moves = c.Moves
 	s.Restarts = true
 	s.PausesCluster = c.PausesCluster
 
-	comeBack(c)
+	mountAndRejoin(c)
 	if r != nil && r.Uncordons {
-		uncordon(c, r.DrainVia)
+		uncordonNode(c, r.DrainVia)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-func fetch(c *chain) {
+func fetchImage(c *chain) {
 	i := c.Image
 	s := c.add(&homelabv1.Step{
 		Id: i.FetchID(c.Host.Name), Action: homelabv1.Action_ACTION_FETCH, Host: c.Host.Name, Reason: c.Reason,
@@ -21,7 +21,7 @@ func fetch(c *chain) {
 	}
 }
 
-func template(c *chain) {
+func createTemplate(c *chain) {
 	i := c.Image
 	c.add(&homelabv1.Step{
 		Id: i.TemplateID(c.Host.Name), Action: homelabv1.Action_ACTION_TEMPLATE, Host: c.Host.Name, Reason: c.Reason,
@@ -29,8 +29,8 @@ func template(c *chain) {
 	})
 }
 
-// prune removes an image file, an incomplete download or a template.
-func prune(c *chain) {
+// pruneImage removes an image file, an incomplete download or a template.
+func pruneImage(c *chain) {
 	p := c.Pruning
 	s := &homelabv1.Step{
 		Id: fmt.Sprintf("prune/%s/%s@%s", c.Host.Name, p.Name, assess.ShortDigest(p.SHA256)), Action: homelabv1.Action_ACTION_PRUNE, Host: c.Host.Name, Reason: c.Reason,

@@ -7,12 +7,12 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// leave takes a node out of the cluster: it drains the Node, calls stop, and removes the Node and the etcd member.
+// leaveCluster takes a node out of the cluster: it drains the Node, calls stop, and removes the Node and the etcd member.
 // If the cluster has nothing of the guest, it only calls stop.
-func leave(c *chain, stop func()) {
+func leaveCluster(c *chain, stop func()) {
 	d := c.Departure
 	if d.Drains {
-		drain(c, d.Via).IgnoresBudgets = d.IgnoresBudgets
+		drainNode(c, d.Via).IgnoresBudgets = d.IgnoresBudgets
 	}
 	stop()
 	if d.Via == nil {
@@ -23,7 +23,7 @@ func leave(c *chain, stop func()) {
 	if d.Arithmetic != "" {
 		reason += "; " + d.Arithmetic
 	}
-	s := c.through(d.Via, homelabv1.Action_ACTION_LEAVE, reason)
+	s := c.addServerStep(d.Via, homelabv1.Action_ACTION_LEAVE, reason)
 	s.MemberId = d.Member.GetId()
 	s.Quorum = d.Arithmetic
 }
@@ -31,12 +31,12 @@ func leave(c *chain, stop func()) {
 // snapshotBeforeLeaving takes an etcd snapshot if a server leaves.
 func snapshotBeforeLeaving(c *chain) {
 	if c.Departure.Via != nil && c.guest.Want.IsServer() {
-		snapshot(c, c.Departure.Via)
+		takeSnapshot(c, c.Departure.Via)
 	}
 }
 
-func snapshot(c *chain, server *assess.Guest) {
-	c.through(server, homelabv1.Action_ACTION_SNAPSHOT, "of etcd, taken from "+server.Name)
+func takeSnapshot(c *chain, server *assess.Guest) {
+	c.addServerStep(server, homelabv1.Action_ACTION_SNAPSHOT, "of etcd, taken from "+server.Name)
 }
 
 // snapshotCluster takes an etcd snapshot that belongs to no guest.
@@ -45,60 +45,60 @@ func snapshotCluster(c *chain) {
 	c.add(&homelabv1.Step{Id: "snapshot/" + host + "/" + c.Via.Name, Action: homelabv1.Action_ACTION_SNAPSHOT, Host: host, Through: c.Via.Name, Reason: c.Reason})
 }
 
-func drain(c *chain, server *assess.Guest) *homelabv1.Step {
-	return c.through(server, homelabv1.Action_ACTION_DRAIN, "evict the node's pods")
+func drainNode(c *chain, server *assess.Guest) *homelabv1.Step {
+	return c.addServerStep(server, homelabv1.Action_ACTION_DRAIN, "evict the node's pods")
 }
 
-// halt stops k3s in a node that leaves. If the cluster has only two servers, the node leaves etcd first,
+// haltK3s stops k3s in a node that leaves. If the cluster has only two servers, the node leaves etcd first,
 // because the other server alone would have no quorum to remove it.
-func halt(c *chain, reason string) {
+func haltK3s(c *chain, reason string) {
 	d := c.Departure
 	if d.First {
 		reason = "the etcd member is removed first, because the other server alone would have no quorum to remove it; " + d.Arithmetic
 	}
-	c.step(homelabv1.Action_ACTION_HALT, reason).LeavesFirst = d.First
+	c.addStep(homelabv1.Action_ACTION_HALT, reason).LeavesFirst = d.First
 }
 
-// remove takes a guest out of the cluster and keeps its VM. If the guest has booted and does not rejoin, its k3s is
+// removeFromCluster takes a guest out of the cluster and keeps its VM. If the guest has booted and does not rejoin, its k3s is
 // uninstalled.
-func remove(c *chain) {
+func removeFromCluster(c *chain) {
 	booted := c.guest.Situation == assess.Booted
 	snapshotBeforeLeaving(c)
-	leave(c, func() {
+	leaveCluster(c, func() {
 		if booted {
-			halt(c, "k3s must be stopped first, or the node would join again")
+			haltK3s(c, "k3s must be stopped first, or the node would join again")
 		}
 	})
 	if booted && c.Rejoin != "" {
 		removeState(c, "the node joins as a new one")
 	} else if booted {
-		c.step(homelabv1.Action_ACTION_CLEAN, "k3s is uninstalled from the guest; volumes and container images are kept")
+		c.addStep(homelabv1.Action_ACTION_CLEAN, "k3s is uninstalled from the guest; volumes and container images are kept")
 	}
-	comeBack(c)
+	mountAndRejoin(c)
 }
 
-// wipe stops the k3s of a cluster that is given up. A stopped guest is started for that.
-func wipe(c *chain) {
+// wipeGuest stops the k3s of a cluster that is given up. A stopped guest is started for that.
+func wipeGuest(c *chain) {
 	returnDisks(c)
-	start(c, "to remove the old cluster's data")
-	c.step(homelabv1.Action_ACTION_HALT, "the current cluster is replaced; pods are terminated within their grace period, at most "+human.Span(k3s.LongestGrace))
+	startGuest(c, "to remove the old cluster's data")
+	c.addStep(homelabv1.Action_ACTION_HALT, "the current cluster is replaced; pods are terminated within their grace period, at most "+human.Span(k3s.LongestGrace))
 }
 
-func uninstall(c *chain) {
+func uninstallK3s(c *chain) {
 	cleanOldCluster(c, "the current cluster is replaced").KeepsData = true
 }
 
 // setAside removes the k3s of a stray, and what the cluster still has under its name.
 func setAside(c *chain) {
 	returnDisks(c)
-	start(c, c.Reason)
-	mount(c)
+	startGuest(c, c.Reason)
+	mountDisks(c)
 	first := len(c.steps)
 	if c.Departure.Member != nil {
 		snapshotBeforeLeaving(c)
 		first++
 	}
-	leave(c, func() { c.step(homelabv1.Action_ACTION_HALT, c.Reason) })
+	leaveCluster(c, func() { c.addStep(homelabv1.Action_ACTION_HALT, c.Reason) })
 	for _, s := range c.steps[first:] {
 		s.KeepsData = true
 	}
@@ -120,12 +120,12 @@ func removeState(c *chain, reason string) *homelabv1.Step {
 	if c.guest.KeepsInstallation() {
 		kept = "settings, your own files, " + kept
 	}
-	s := c.step(homelabv1.Action_ACTION_CLEAN, reason+"; "+kept)
+	s := c.addStep(homelabv1.Action_ACTION_CLEAN, reason+"; "+kept)
 	s.KeepsInstallation = c.guest.KeepsInstallation()
 	return s
 }
 
 // checkInstall checks that a guest can get the Spec's k3s.
 func checkInstall(c *chain) {
-	c.step(homelabv1.Action_ACTION_CHECK, c.Reason).KeepsInstallation = c.guest.KeepsInstallation()
+	c.addStep(homelabv1.Action_ACTION_CHECK, c.Reason).KeepsInstallation = c.guest.KeepsInstallation()
 }

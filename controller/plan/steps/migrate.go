@@ -10,10 +10,10 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// migrate moves a VM to another host of its Proxmox cluster, and gives that host's agent access to it.
-func migrate(c *chain) {
+// migrateGuest moves a VM to another host of its Proxmox cluster, and gives that host's agent access to it.
+func migrateGuest(c *chain) {
 	if c.Restarting != nil {
-		restart(c)
+		restartGuest(c)
 		return
 	}
 	how := "while it is running"
@@ -22,10 +22,10 @@ func migrate(c *chain) {
 	}
 	moveVM(c, fmt.Sprintf("%s; Proxmox migrates the VM to %s %s", c.Reason, c.guest.Target.Name, how))
 	if c.Boots {
-		c.step(homelabv1.Action_ACTION_BOOT, "no reboot; wait for the guest to respond on "+c.guest.Host.Name)
+		c.addStep(homelabv1.Action_ACTION_BOOT, "no reboot; wait for the guest to respond on "+c.guest.Host.Name)
 	}
 	giveAccess(c)
-	comeBack(c)
+	mountAndRejoin(c)
 }
 
 // moveVM adds the migration. The guest's later steps run on its new host.
@@ -41,7 +41,7 @@ func moveVM(c *chain, reason string) {
 		reason += "; the cloud-init drive is regenerated on the new host"
 	}
 
-	s := c.step(homelabv1.Action_ACTION_MIGRATE, reason)
+	s := c.addStep(homelabv1.Action_ACTION_MIGRATE, reason)
 	s.EjectsCloudInit = ejects
 	s.Target = c.guest.Target.Name
 	s.Slots = c.Route.Unlinks
@@ -50,8 +50,8 @@ func moveVM(c *chain, reason string) {
 	c.guest = c.Becomes
 }
 
-// untilMoved returns the ids of the steps of a move, up to its migration.
-func (c *chain) untilMoved() (ids []string) {
+// stepIDsUntilMigration returns the ids of the steps of a move, up to its migration.
+func (c *chain) stepIDsUntilMigration() (ids []string) {
 	for _, s := range c.steps {
 		ids = append(ids, s.GetId())
 		if s.GetAction() == homelabv1.Action_ACTION_MIGRATE {
@@ -62,7 +62,7 @@ func (c *chain) untilMoved() (ids []string) {
 }
 
 func placeSnippet(c *chain) {
-	s := c.next(c.draft(c.Host, homelabv1.Action_ACTION_SNIPPET, c.Reason))
+	s := c.addNext(c.draftStep(c.Host, homelabv1.Action_ACTION_SNIPPET, c.Reason))
 	s.Snippet = c.Snippet.Volume
 	if c.Snippet.VMHost != c.Host {
 		s.Target = c.Snippet.VMHost.Name
@@ -70,5 +70,5 @@ func placeSnippet(c *chain) {
 }
 
 func giveAccess(c *chain) {
-	c.step(homelabv1.Action_ACTION_ADOPT, "the host agent on "+c.guest.Host.Name+" gets access to the guest")
+	c.addStep(homelabv1.Action_ACTION_ADOPT, "the host agent on "+c.guest.Host.Name+" gets access to the guest")
 }

@@ -7,12 +7,12 @@ func saveCluster(c *chain) {
 	if !c.Departure.SavesCluster {
 		return
 	}
-	c.step(homelabv1.Action_ACTION_CHECK, "that k3s can be installed again")
+	c.addStep(homelabv1.Action_ACTION_CHECK, "that k3s can be installed again")
 	if c.Departure.DrainsItself {
-		s := drain(c, c.guest)
+		s := drainNode(c, c.guest)
 		s.IgnoresBudgets = c.Departure.IgnoresBudgets
 	}
-	c.through(c.guest, homelabv1.Action_ACTION_SNAPSHOT, "of etcd, for the new VM")
+	c.addServerStep(c.guest, homelabv1.Action_ACTION_SNAPSHOT, "of etcd, for the new VM")
 }
 
 // markRestored marks the steps so far, which take the only server away, as followed by a restore.

@@ -9,25 +9,25 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 )
 
-// restart drains a node, updates its k3s, restarts its VM, and lets pods onto it again. Each part is optional.
+// restartGuest drains a node, updates its k3s, restarts its VM, and lets pods onto it again. Each part is optional.
 // A guest that moves is migrated between its stop and its start.
-func restart(c *chain) {
+func restartGuest(c *chain) {
 	r := c.Restarting
-	defer despiteLiveChanges(c)
+	defer tolerateFailedLiveChanges(c)
 	if c.SnapshotFirst {
-		snapshot(c, r.SnapshotVia)
+		takeSnapshot(c, r.SnapshotVia)
 	}
 	if r.DrainVia != nil {
 		drainForRestart(c, r.DrainVia)
 	}
 
 	if r.Takeover != "" {
-		s := c.step(homelabv1.Action_ACTION_TAKEOVER, r.Takeover)
+		s := c.addStep(homelabv1.Action_ACTION_TAKEOVER, r.Takeover)
 		s.Restarts = true
 		s.PausesCluster = c.PausesCluster
 	}
 	if r.K3s != "" {
-		s := c.step(homelabv1.Action_ACTION_UPDATE, r.K3s)
+		s := c.addStep(homelabv1.Action_ACTION_UPDATE, r.K3s)
 		s.Changes = c.Changes
 		s.Deletes = c.Deletes
 		s.Restarts = true
@@ -37,30 +37,30 @@ func restart(c *chain) {
 
 	if r.VM != "" {
 		if c.guest.NotStopped() || c.Kind != decide.Migrate {
-			s := c.step(homelabv1.Action_ACTION_STOP, r.VM)
+			s := c.addStep(homelabv1.Action_ACTION_STOP, r.VM)
 			s.Restarts = true
 			s.PausesCluster = c.PausesCluster
 		}
 		changeOffline(c)
 		if c.Kind == decide.Migrate {
 			moveVM(c, "Proxmox migrates the VM to "+c.guest.Target.Name+" while it is stopped")
-			start(c, "on "+c.guest.Host.Name)
+			startGuest(c, "on "+c.guest.Host.Name)
 			giveAccess(c)
 		} else if r.Settings {
-			start(c, "with the new settings")
+			startGuest(c, "with the new settings")
 		} else {
-			start(c, "again")
+			startGuest(c, "again")
 		}
-		comeBack(c)
+		mountAndRejoin(c)
 	}
 
 	if r.Uncordons {
-		uncordon(c, r.DrainVia)
+		uncordonNode(c, r.DrainVia)
 	}
 }
 
-// despiteLiveChanges lets a restart begin although the guest's live changes have failed: it does not need them.
-func despiteLiveChanges(c *chain) {
+// tolerateFailedLiveChanges lets a restart begin although the guest's live changes have failed: it does not need them.
+func tolerateFailedLiveChanges(c *chain) {
 	if c.Kind != decide.Restart {
 		return
 	}
@@ -71,16 +71,16 @@ func despiteLiveChanges(c *chain) {
 	}
 }
 
-// update changes settings of k3s that need no restart.
-func update(c *chain) {
-	s := c.step(homelabv1.Action_ACTION_UPDATE, c.Reason)
+// updateK3s changes settings of k3s that need no restart.
+func updateK3s(c *chain) {
+	s := c.addStep(homelabv1.Action_ACTION_UPDATE, c.Reason)
 	s.Changes = c.Changes
 	s.Deletes = c.Deletes
 }
 
 // drainForRestart drains the Node of a guest that keeps everything, so pods that stay do not stop the plan.
 func drainForRestart(c *chain, server *assess.Guest) {
-	s := drain(c, server)
+	s := drainNode(c, server)
 	s.Restarts = true
 	s.PausesCluster = c.PausesCluster
 	s.KeepsContainers = c.Restarting != nil && c.Restarting.KeepsContainers
@@ -92,9 +92,9 @@ func drainForRestart(c *chain, server *assess.Guest) {
 	}
 }
 
-func uncordon(c *chain, server *assess.Guest) {
+func uncordonNode(c *chain, server *assess.Guest) {
 	if server.Name == c.guest.Name {
 		server = c.guest // it may have moved
 	}
-	c.through(server, homelabv1.Action_ACTION_UNCORDON, "make the node schedulable again")
+	c.addServerStep(server, homelabv1.Action_ACTION_UNCORDON, "make the node schedulable again")
 }

@@ -11,7 +11,7 @@ import (
 // changeSettings changes the settings of a VM that runs on, or that is stopped anyway.
 func changeSettings(c *chain) {
 	if len(c.Changes) > 0 {
-		c.step(homelabv1.Action_ACTION_CHANGE, decide.ChangeTexts(c.Changes)).Changes = c.Changes
+		c.addStep(homelabv1.Action_ACTION_CHANGE, decide.ChangeTexts(c.Changes)).Changes = c.Changes
 	}
 	if c.Offline != nil {
 		changeOffline(c)
@@ -34,9 +34,9 @@ func changeOffline(c *chain) {
 	}
 
 	if len(o.Others) > 0 {
-		s := c.draft(c.guest.Host, homelabv1.Action_ACTION_CHANGE, decide.ChangeTexts(o.Others))
+		s := c.draftStep(c.guest.Host, homelabv1.Action_ACTION_CHANGE, decide.ChangeTexts(o.Others))
 		s.Id += "/stopped" // the guest may also have a change step before its stop
 		s.Changes = o.Others
-		c.next(s)
+		c.addNext(s)
 	}
 }

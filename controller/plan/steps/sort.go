@@ -32,16 +32,16 @@ func newEntry(s *homelabv1.Step, t *rollout.Task, added int) entry {
 	return e
 }
 
-// compare orders steps that do not wait for each other: starts that bring the quorum back come first, then the
+// compareSteps orders steps that do not wait for each other: starts that bring the quorum back come first, then the
 // action decides, then the place in the chain of joins, then the id.
-func compare(a, b entry) int {
+func compareSteps(a, b entry) int {
 	return cmp.Or(a.urgency-b.urgency, a.order-b.order, a.rank-b.rank, strings.Compare(a.step.GetId(), b.step.GetId()))
 }
 
 // inRunOrder sorts the steps topologically. Of the steps that are ready, it takes the first by compare. added
 // holds entry.added by id.
 func inRunOrder(entries []entry, added map[string]int) []*homelabv1.Step {
-	slices.SortFunc(entries, compare)
+	slices.SortFunc(entries, compareSteps)
 	index := make([]int, len(entries))
 	for i, e := range entries {
 		index[e.added] = i

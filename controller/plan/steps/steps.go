@@ -15,78 +15,78 @@ import (
 // recipes has the recipe of each kind of decision.
 var recipes = map[decide.Kind]func(*chain){
 	decide.RollBack:  rollBack,
-	decide.Create:    create,
-	decide.Recreate:  recreate,
-	decide.Delete:    destroy,
-	decide.Undo:      undo,
-	decide.Rename:    rename,
-	decide.TakeBack:  func(c *chain) { c.step(homelabv1.Action_ACTION_ADOPT, c.Reason).TakesBack = true },
+	decide.Create:    createGuest,
+	decide.Recreate:  recreateGuest,
+	decide.Delete:    destroyGuest,
+	decide.Undo:      undoRecreation,
+	decide.Rename:    renameGuest,
+	decide.TakeBack:  func(c *chain) { c.addStep(homelabv1.Action_ACTION_ADOPT, c.Reason).TakesBack = true },
 	decide.Change:    changeSettings,
 	decide.Protect:   changeSettings,
-	decide.Mount:     mount,
+	decide.Mount:     mountDisks,
 	decide.MoveFiles: moveFiles,
 	decide.Attach:    returnDisks,
-	decide.Restart:   restart,
-	decide.Migrate:   migrate,
+	decide.Restart:   restartGuest,
+	decide.Migrate:   migrateGuest,
 
 	decide.PlaceSnippet:  placeSnippet,
 	decide.AllowSnippets: allowSnippets,
 
-	decide.Start:      wake(homelabv1.Action_ACTION_START),
-	decide.Resume:     wake(homelabv1.Action_ACTION_RESUME),
-	decide.Reset:      wake(homelabv1.Action_ACTION_RESET),
-	decide.RestartK3s: wake(homelabv1.Action_ACTION_RESTART),
+	decide.Start:      wakeRecipe(homelabv1.Action_ACTION_START),
+	decide.Resume:     wakeRecipe(homelabv1.Action_ACTION_RESUME),
+	decide.Reset:      wakeRecipe(homelabv1.Action_ACTION_RESET),
+	decide.RestartK3s: wakeRecipe(homelabv1.Action_ACTION_RESTART),
 
 	decide.Check:         checkInstall,
-	decide.Join:          join,
-	decide.Remove:        remove,
-	decide.Expel:         func(c *chain) { leave(c, func() {}) },
+	decide.Join:          joinNode,
+	decide.Remove:        removeFromCluster,
+	decide.Expel:         func(c *chain) { leaveCluster(c, func() {}) },
 	decide.Clean:         cleanOldDisk,
-	decide.Wipe:          wipe,
-	decide.Uninstall:     uninstall,
+	decide.Wipe:          wipeGuest,
+	decide.Uninstall:     uninstallK3s,
 	decide.SetAside:      setAside,
-	decide.Update:        update,
-	decide.Label:         label,
+	decide.Update:        updateK3s,
+	decide.Label:         labelNode,
 	decide.Drain:         func(c *chain) { drainForRestart(c, c.Via) },
-	decide.Uncordon:      func(c *chain) { uncordon(c, c.Via) },
-	decide.FinishRestart: func(c *chain) { uncordon(c, c.Via) },
+	decide.Uncordon:      func(c *chain) { uncordonNode(c, c.Via) },
+	decide.FinishRestart: func(c *chain) { uncordonNode(c, c.Via) },
 	decide.Snapshot:      snapshotCluster,
-	decide.Defrag:        func(c *chain) { c.step(homelabv1.Action_ACTION_DEFRAG, c.Reason).EtcdFull = c.EtcdFull },
-	decide.Soak:          soak,
-	decide.Verify:        verify,
+	decide.Defrag:        func(c *chain) { c.addStep(homelabv1.Action_ACTION_DEFRAG, c.Reason).EtcdFull = c.EtcdFull },
+	decide.Soak:          soakGuest,
+	decide.Verify:        verifyGuest,
 	decide.VerifyCluster: verifyCluster,
 
 	decide.AwaitWorkloads: awaitWorkloads,
 
-	decide.Download:          func(c *chain) { c.step(homelabv1.Action_ACTION_DOWNLOAD, c.Reason).Packages = c.Packages },
-	decide.Install:           install,
-	decide.HostDownload:      onHost(homelabv1.Action_ACTION_HOST_DOWNLOAD),
-	decide.RemoveKernels:     func(c *chain) { c.step(homelabv1.Action_ACTION_REMOVE_KERNELS, c.Reason).Packages = c.Packages },
-	decide.HostRemoveKernels: onHost(homelabv1.Action_ACTION_HOST_REMOVE_KERNELS),
-	decide.HostInstall:       onHost(homelabv1.Action_ACTION_HOST_INSTALL),
-	decide.Reboot:            onHost(homelabv1.Action_ACTION_REBOOT),
+	decide.Download:          func(c *chain) { c.addStep(homelabv1.Action_ACTION_DOWNLOAD, c.Reason).Packages = c.Packages },
+	decide.Install:           installUpdates,
+	decide.HostDownload:      hostStepRecipe(homelabv1.Action_ACTION_HOST_DOWNLOAD),
+	decide.RemoveKernels:     func(c *chain) { c.addStep(homelabv1.Action_ACTION_REMOVE_KERNELS, c.Reason).Packages = c.Packages },
+	decide.HostRemoveKernels: hostStepRecipe(homelabv1.Action_ACTION_HOST_REMOVE_KERNELS),
+	decide.HostInstall:       hostStepRecipe(homelabv1.Action_ACTION_HOST_INSTALL),
+	decide.Reboot:            hostStepRecipe(homelabv1.Action_ACTION_REBOOT),
 
-	decide.Fetch:      fetch,
-	decide.Template:   template,
-	decide.Prune:      prune,
-	decide.FreeKept:   freeKept,
-	decide.FreeData:   freeData,
+	decide.Fetch:      fetchImage,
+	decide.Template:   createTemplate,
+	decide.Prune:      pruneImage,
+	decide.FreeKept:   freeRetainedDisk,
+	decide.FreeData:   freeDataDisks,
 	decide.FreeHolder: freePlaceholder,
-	decide.Sweep:      sweep,
+	decide.Sweep:      removeHostKeys,
 
-	decide.Forget:     oneStep(homelabv1.Action_ACTION_DESTROY),
-	decide.Adopt:      oneStep(homelabv1.Action_ACTION_ADOPT),
+	decide.Forget:     oneStepRecipe(homelabv1.Action_ACTION_DESTROY),
+	decide.Adopt:      oneStepRecipe(homelabv1.Action_ACTION_ADOPT),
 	decide.Boot:       awaitBoot,
-	decide.Stop:       func(c *chain) { c.step(homelabv1.Action_ACTION_STOP, c.Reason).PausesCluster = c.PausesCluster },
-	decide.Disarm:     oneStep(homelabv1.Action_ACTION_DISARM),
-	decide.Init:       oneStep(homelabv1.Action_ACTION_INIT),
-	decide.Restore:    oneStep(homelabv1.Action_ACTION_RESTORE),
-	decide.AwaitReady: oneStep(homelabv1.Action_ACTION_JOIN),
-	decide.Follow:     oneStep(homelabv1.Action_ACTION_JOIN),
+	decide.Stop:       func(c *chain) { c.addStep(homelabv1.Action_ACTION_STOP, c.Reason).PausesCluster = c.PausesCluster },
+	decide.Disarm:     oneStepRecipe(homelabv1.Action_ACTION_DISARM),
+	decide.Init:       oneStepRecipe(homelabv1.Action_ACTION_INIT),
+	decide.Restore:    oneStepRecipe(homelabv1.Action_ACTION_RESTORE),
+	decide.AwaitReady: oneStepRecipe(homelabv1.Action_ACTION_JOIN),
+	decide.Follow:     oneStepRecipe(homelabv1.Action_ACTION_JOIN),
 }
 
-func oneStep(do homelabv1.Action) func(*chain) {
-	return func(c *chain) { c.step(do, c.Reason) }
+func oneStepRecipe(do homelabv1.Action) func(*chain) {
+	return func(c *chain) { c.addStep(do, c.Reason) }
 }
 
 // Build returns the steps of the tasks, in an order in which they can run one after the other. ok is false if
@@ -112,10 +112,10 @@ func Build(tasks []*rollout.Task) (steps []*homelabv1.Step, ok bool) {
 		}
 		first := chains[t.Decision].steps[0]
 		for _, w := range t.After {
-			first.After = append(first.After, chains[w.On].reached(w.Until))
+			first.After = append(first.After, chains[w.On].milestoneStepID(w.Until))
 		}
 		for _, move := range t.Despite {
-			first.Despite = append(first.Despite, chains[move].untilMoved()...)
+			first.Despite = append(first.Despite, chains[move].stepIDsUntilMigration()...)
 		}
 		slices.Sort(first.After)
 		first.After = slices.Compact(first.After)

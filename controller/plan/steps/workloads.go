@@ -26,6 +26,6 @@ func markPodEnd(c *chain) {
 }
 
 func awaitWorkloads(c *chain) {
-	s := c.step(homelabv1.Action_ACTION_AWAIT, "wait for evicted pods to become Ready")
+	s := c.addStep(homelabv1.Action_ACTION_AWAIT, "wait for evicted pods to become Ready")
 	s.Node = c.guest.Want.NodeName()
 }

@@ -91,14 +91,14 @@ func Of(answers []Answer, existing *homelabv1.K3SLook, ownCNI bool) *State {
 		}
 	}
 
-	answers = c.choose(withEtcdViews(answers))
+	answers = c.chooseAnswers(withEtcdViews(answers))
 	members := map[string]*homelabv1.EtcdMember{}
 	for _, a := range answers {
 		c.addDatastore(a)
-		c.merge(a.Who, a.Look, members)
+		c.mergeAnswer(a.Who, a.Look, members)
 	}
 	if !fact.IsYes(c.Etcd) && fact.IsYes(existing.GetNodes().GetKnown()) {
-		c.guess(existing.GetNodes().GetNodes(), members)
+		c.inferEtcdMembers(existing.GetNodes().GetNodes(), members)
 	}
 	c.finish(members)
 
@@ -119,18 +119,18 @@ func hasK3s(k *homelabv1.K3SLook) bool {
 	return hasData || runs || answers
 }
 
-func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*homelabv1.EtcdMember) {
-	keepBest(&c.API, k.GetNodes().GetKnown(), who)
+func (c *State) mergeAnswer(who string, k *homelabv1.K3SLook, members map[string]*homelabv1.EtcdMember) {
+	mergeFact(&c.API, k.GetNodes().GetKnown(), who)
 	c.volumes.add(k.GetNodes())
 	if fact.IsYes(k.GetNodes().GetKnown()) {
 		for _, n := range k.GetNodes().GetNodes() {
-			if old := c.nodes[n.GetName()]; old == nil || worse(c.works(n), c.works(old)) {
+			if old := c.nodes[n.GetName()]; old == nil || isWorse(c.nodeReadiness(n), c.nodeReadiness(old)) {
 				c.nodes[n.GetName()] = n
 			}
 		}
 	}
 
-	keepBest(&c.VIPAnswers, k.GetVipAnswers(), who)
+	mergeFact(&c.VIPAnswers, k.GetVipAnswers(), who)
 	if found := k.GetNodes().GetKubeVips(); len(found) > 0 {
 		c.KubeVIPs = found
 		c.KubeVIPInterfaces = k.GetNodes().GetKubeVipInterfaces()
@@ -139,7 +139,7 @@ func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*home
 		c.VIPHolder = who
 	}
 
-	keepBest(&c.Etcd, k.GetEtcd().GetKnown(), who)
+	mergeFact(&c.Etcd, k.GetEtcd().GetKnown(), who)
 	if !fact.IsYes(k.GetEtcd().GetKnown()) {
 		c.Had = max(c.Had, int(k.GetEtcd().GetVotersWithoutQuorum()))
 		return
@@ -158,33 +158,33 @@ func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*home
 		if old.GetName() == "" {
 			old.Name = e.GetName()
 		}
-		if worse(old.GetHealthy(), k3s.MemberHealth(e)) {
+		if isWorse(old.GetHealthy(), k3s.MemberHealth(e)) {
 			old.Healthy = k3s.MemberHealth(e)
 		}
 	}
 }
 
-// works returns whether a Node counts as Ready.
-func (c *State) works(n *homelabv1.Node) *homelabv1.Fact {
+// nodeReadiness returns whether a Node counts as Ready.
+func (c *State) nodeReadiness(n *homelabv1.Node) *homelabv1.Fact {
 	if c.ownCNI && n.GetReady().GetCause() == homelabv1.Cause_CAUSE_NO_CNI {
 		return fact.Yes("")
 	}
 	return n.GetReady()
 }
 
-// guess derives the etcd members of an existing cluster from its Nodes, until one of our servers has joined
+// inferEtcdMembers derives the etcd members of an existing cluster from its Nodes, until one of our servers has joined
 // and its etcd answers. k3s writes the member's name into the Node. A Ready Node counts as a healthy member.
-func (c *State) guess(nodes []*homelabv1.Node, members map[string]*homelabv1.EtcdMember) {
+func (c *State) inferEtcdMembers(nodes []*homelabv1.Node, members map[string]*homelabv1.EtcdMember) {
 	for _, n := range nodes {
 		if n.GetServer() && n.GetEtcdName() != "" {
-			members["node/"+n.GetName()] = &homelabv1.EtcdMember{Id: "node/" + n.GetName(), Name: n.GetEtcdName(), Healthy: c.works(n)}
+			members["node/"+n.GetName()] = &homelabv1.EtcdMember{Id: "node/" + n.GetName(), Name: n.GetEtcdName(), Healthy: c.nodeReadiness(n)}
 		}
 	}
 	c.Etcd = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES, Reason: "from the nodes of the existing server"}
 }
 
-// keepBest merges a server's answer: yes beats no, and no beats unknown.
-func keepBest(have **homelabv1.Fact, f *homelabv1.Fact, who string) {
+// mergeFact merges a server's answer: yes beats no, and no beats unknown.
+func mergeFact(have **homelabv1.Fact, f *homelabv1.Fact, who string) {
 	switch {
 	case fact.IsYes(*have):
 	case fact.IsYes(f):
@@ -197,8 +197,8 @@ func keepBest(have **homelabv1.Fact, f *homelabv1.Fact, who string) {
 	}
 }
 
-// worse orders facts: no is worse than unknown, unknown worse than yes.
-func worse(a, b *homelabv1.Fact) bool {
+// isWorse orders facts: no is worse than unknown, unknown worse than yes.
+func isWorse(a, b *homelabv1.Fact) bool {
 	rank := func(f *homelabv1.Fact) int {
 		switch {
 		case fact.IsNo(f):
@@ -215,7 +215,7 @@ func (c *State) finish(members map[string]*homelabv1.EtcdMember) {
 	for _, name := range slices.Sorted(maps.Keys(c.nodes)) {
 		n := c.nodes[name]
 		c.Reported = append(c.Reported, n)
-		if works := c.works(n); works != n.GetReady() {
+		if works := c.nodeReadiness(n); works != n.GetReady() {
 			n = proto.CloneOf(n)
 			n.Ready = works
 			c.nodes[name] = n
@@ -237,7 +237,7 @@ func (c *State) finish(members map[string]*homelabv1.EtcdMember) {
 	}
 
 	for _, n := range c.Nodes {
-		if n.GetServer() && !c.oldRecord(n) {
+		if n.GetServer() && !c.isStaleNode(n) {
 			c.servers = append(c.servers, n)
 		}
 	}
@@ -249,12 +249,12 @@ func (c *State) finish(members map[string]*homelabv1.EtcdMember) {
 // Node returns the Node of that name, or nil.
 func (c *State) Node(name string) *homelabv1.Node { return c.nodes[name] }
 
-// Servers returns the Nodes of servers, except those that etcd no longer has (see oldRecord). Callers share the result.
+// Servers returns the Nodes of servers, except those that etcd no longer has (see isStaleNode). Callers share the result.
 func (c *State) Servers() []*homelabv1.Node { return c.servers }
 
-// oldRecord reports whether a Node belongs to a server that is no longer an etcd member, as after a snapshot
+// isStaleNode reports whether a Node belongs to a server that is no longer an etcd member, as after a snapshot
 // restore. Such a Node keeps its version, and stays Ready for a minute.
-func (c *State) oldRecord(n *homelabv1.Node) bool {
+func (c *State) isStaleNode(n *homelabv1.Node) bool {
 	return n.GetEtcdName() != "" && fact.IsYes(c.Etcd) && c.Member(n.GetName(), nil) == nil
 }
 

@@ -82,11 +82,11 @@ func (c *State) CheckEtcd(work string) blocker.Reason {
 	if !c.UsesSQLite() {
 		return c.CheckDatastore()
 	}
-	return blocker.Refused(work + " requires embedded etcd, but the cluster uses SQLite").With(c.conversion())
+	return blocker.Refused(work + " requires embedded etcd, but the cluster uses SQLite").With(c.etcdConversionFix())
 }
 
-// conversion returns the fix that converts the datastore from SQLite to etcd.
-func (c *State) conversion() remediation.Way {
+// etcdConversionFix returns the fix that converts the datastore from SQLite to etcd.
+func (c *State) etcdConversionFix() remediation.Way {
 	server := c.datastoreOn
 	if server.Look == nil {
 		return remediation.Manual("run this command again while the server is reachable, to see how to convert the database")
@@ -95,7 +95,7 @@ func (c *State) conversion() remediation.Way {
 		return remediation.Manual("k3s " + release + " may fail to convert the database to etcd, so upgrade k3s to a later patch release first")
 	}
 
-	return c.whileStopped("to copy the database and convert it to etcd (one-way, and the Kubernetes API is down meanwhile)", k3s.PrepareConversion)
+	return c.scriptFixWithRestart("to copy the database and convert it to etcd (one-way, and the Kubernetes API is down meanwhile)", k3s.PrepareConversion)
 }
 
 // CheckConversion judges a server that has used SQLite. After a failed conversion, k3s starts from the incomplete etcd.
@@ -107,16 +107,16 @@ func (c *State) CheckConversion(server string, look *homelabv1.K3SLook) {
 	c.datastoreOn = Answer{Who: server, Look: look}
 	c.FailedConversion = blocker.Refused("the conversion from SQLite did not finish, so the etcd of " + server + " may lack Kubernetes objects\n" +
 		"they are still in " + k3s.SQLite + ", and in the copy db-TIME that homelab's command makes beside the folder db").With(
-		c.whileStopped("to go back to SQLite, remove cluster-init if you set it yourself", k3s.UndoConversion))
+		c.scriptFixWithRestart("to go back to SQLite, remove cluster-init if you set it yourself", k3s.UndoConversion))
 }
 
 // WarnOfNoSnapshot says that nothing saves the SQLite database before an upgrade.
 func (c *State) WarnOfNoSnapshot() blocker.Reason {
-	return blocker.Warning("no snapshot is taken before the upgrade, because the cluster uses SQLite").With(c.whileStopped("to copy the database first", k3s.CopySQLite))
+	return blocker.Warning("no snapshot is taken before the upgrade, because the cluster uses SQLite").With(c.scriptFixWithRestart("to copy the database first", k3s.CopySQLite))
 }
 
-// whileStopped returns the fix that runs a script that stops the server's k3s, and then starts k3s even if the script failed.
-func (c *State) whileStopped(purpose string, script func(unit string) string) remediation.Way {
+// scriptFixWithRestart returns the fix that runs a script that stops the server's k3s, and then starts k3s even if the script failed.
+func (c *State) scriptFixWithRestart(purpose string, script func(unit string) string) remediation.Way {
 	server := c.datastoreOn
 	unit := cmp.Or(server.Look.GetInstallation().GetUnit(), k3s.Server.Unit())
 	return remediation.OnHost(server.Who, purpose, "sudo sh -ec '%s'", script(unit)).FollowedBy(

@@ -37,9 +37,9 @@ func SelfName(k *homelabv1.K3SLook) string {
 }
 
 // Lists reports whether the cluster has an etcd member of that name. It is false while there are several clusters.
-func (c *State) Lists(name string) bool { return c.Split == "" && lists(c.Members, name) }
+func (c *State) Lists(name string) bool { return c.Split == "" && hasEtcdMember(c.Members, name) }
 
-func lists(members []*homelabv1.EtcdMember, name string) bool {
+func hasEtcdMember(members []*homelabv1.EtcdMember, name string) bool {
 	return name != "" && slices.ContainsFunc(members, func(e *homelabv1.EtcdMember) bool { return e.GetName() == name })
 }
 
@@ -53,11 +53,11 @@ func (g group) includes(a Answer) bool {
 		theirs := b.Look.GetEtcd()
 		switch {
 		case !fact.IsYes(own.GetKnown()):
-			return lists(theirs.GetMembers(), own.GetSelfName())
+			return hasEtcdMember(theirs.GetMembers(), own.GetSelfName())
 		case own.GetClusterId() != theirs.GetClusterId():
 			return false
 		}
-		return len(own.GetMembers()) == 0 || slices.ContainsFunc(own.GetMembers(), func(e *homelabv1.EtcdMember) bool { return lists(theirs.GetMembers(), e.GetName()) })
+		return len(own.GetMembers()) == 0 || slices.ContainsFunc(own.GetMembers(), func(e *homelabv1.EtcdMember) bool { return hasEtcdMember(theirs.GetMembers(), e.GetName()) })
 	})
 }
 
@@ -68,8 +68,8 @@ func (g group) names() (names []string) {
 	return slices.Compact(names)
 }
 
-// groups sorts the servers whose etcd answers by their cluster.
-func groups(answers []Answer) (all []group) {
+// groupByCluster sorts the servers whose etcd answers by their cluster.
+func groupByCluster(answers []Answer) (all []group) {
 	for _, a := range answers {
 		if !fact.IsYes(a.Look.GetEtcd().GetKnown()) {
 			continue
@@ -83,10 +83,10 @@ func groups(answers []Answer) (all []group) {
 	return all
 }
 
-// choose returns the answers that describe the fleet's cluster. It leaves out each cluster that only servers with old
+// chooseAnswers returns the answers that describe the fleet's cluster. It leaves out each cluster that only servers with old
 // data answer for. If several remain, it sets Split and returns the answers of the first.
-func (c *State) choose(answers []Answer) []Answer {
-	all := slices.DeleteFunc(groups(answers), func(g group) bool { return !slices.ContainsFunc(g, func(a Answer) bool { return !a.Old }) })
+func (c *State) chooseAnswers(answers []Answer) []Answer {
+	all := slices.DeleteFunc(groupByCluster(answers), func(g group) bool { return !slices.ContainsFunc(g, func(a Answer) bool { return !a.Old }) })
 	if who := slices.IndexFunc(answers, func(a Answer) bool { return a.Rejoins }); who >= 0 && len(all) == 2 {
 		if i := slices.IndexFunc(all, func(g group) bool { return g.includes(answers[who]) }); i >= 0 {
 			c.Rejected = all[i].names()
@@ -94,7 +94,7 @@ func (c *State) choose(answers []Answer) []Answer {
 		}
 	}
 	if len(all) > 1 {
-		c.split(all)
+		c.recordSplit(all)
 		return all[0]
 	}
 	return slices.DeleteFunc(slices.Clone(answers), func(a Answer) bool {
@@ -102,7 +102,7 @@ func (c *State) choose(answers []Answer) []Answer {
 	})
 }
 
-func (c *State) split(all []group) {
+func (c *State) recordSplit(all []group) {
 	var parts []string
 	for _, g := range all {
 		c.SplitServers = append(c.SplitServers, g[0].Who)

@@ -103,11 +103,11 @@ func (c *State) Membership(g Guest) (Membership, string) {
 	case etcd == nil && g.Server:
 		return Unhealthy, "node " + name + " exists, but its etcd member does not"
 	}
-	return health(g, node, etcd)
+	return judgeMembership(g, node, etcd)
 }
 
-// health judges a guest by its Node and, for a server, by its etcd member.
-func health(g Guest, node *homelabv1.Node, etcd *homelabv1.EtcdMember) (Membership, string) {
+// judgeMembership judges a guest by its Node and, for a server, by its etcd member.
+func judgeMembership(g Guest, node *homelabv1.Node, etcd *homelabv1.EtcdMember) (Membership, string) {
 	name := node.GetName()
 	switch {
 	case fact.IsNo(node.GetReady()) && g.Joining:

@@ -112,8 +112,8 @@ func (c *State) MayLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Rem
 	var l Removal
 	l.Node, l.Member = c.Held(g)
 	sameMachine := g.MachineID != "" && g.MachineID == l.Node.GetMachineId()
-	l.old = c.oldRecord(l.Node) || (sameMachine && !g.HoldsK3s)
-	if why := c.ambiguous(g, ofGuest); why != "" {
+	l.old = c.isStaleNode(l.Node) || (sameMachine && !g.HoldsK3s)
+	if why := c.whyEtcdMemberAmbiguous(g, ofGuest); why != "" {
 		return l, blocker.Refused(why).With(remediation.K3sMembers.To("see"))
 	}
 	if reason := c.MayWrite(); reason.Blocks() && l.Any() {
@@ -153,10 +153,10 @@ func (c *State) MayLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Rem
 		c.Counts(), stopped.Up, stopped.Voters, stopped.Needed())).With(remediation.Edit("guests", "", "add another server first").Then(remediation.Plan))
 }
 
-// ambiguous returns why a server's etcd member cannot be identified, or "": two voters have its name, or the
+// whyEtcdMemberAmbiguous returns why a server's etcd member cannot be identified, or "": two voters have its name, or the
 // member at its address has a name that belongs to no guest. Counting the wrong member, or none, would lose a
 // vote unnoticed.
-func (c *State) ambiguous(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) string {
+func (c *State) whyEtcdMemberAmbiguous(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) string {
 	if !g.Server {
 		return ""
 	}

@@ -75,7 +75,7 @@ func (c *State) LocalVolumes(node string) (volumes []Volume, known bool) {
 		volumes = slices.Clone(l.ofNodes[node])
 		known = c.Node(node) != nil
 	}
-	return distinct(volumes), known && fact.IsYes(c.API)
+	return distinctVolumes(volumes), known && fact.IsYes(c.API)
 }
 
 func volumeOf(m *homelabv1.LocalVolume) Volume {
@@ -86,8 +86,8 @@ func volumeOf(m *homelabv1.LocalVolume) Volume {
 	return v
 }
 
-// distinct sorts what several servers have listed, and keeps each volume once. It prefers an entry with a name.
-func distinct(volumes []Volume) []Volume {
+// distinctVolumes sorts what several servers have listed, and keeps each volume once. It prefers an entry with a name.
+func distinctVolumes(volumes []Volume) []Volume {
 	slices.SortFunc(volumes, func(a, b Volume) int {
 		return cmp.Or(cmp.Compare(a.Claim, b.Claim), cmp.Compare(a.Path, b.Path), cmp.Compare(b.Name, a.Name))
 	})
@@ -115,7 +115,7 @@ func (c *State) PinnedVolumes() (all []PinnedVolume) {
 	}
 	nodes := map[string]int{}
 	for node, volumes := range c.volumes.listed {
-		for _, v := range distinct(slices.Clone(volumes)) {
+		for _, v := range distinctVolumes(slices.Clone(volumes)) {
 			nodes[v.Claim]++
 			all = append(all, PinnedVolume{v, node})
 		}
