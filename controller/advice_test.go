@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-func TestAnAgentsAdviceNamesTheSpecLiveAndStored(t *testing.T) {
+func TestAgentAdviceNamesTheSpecLiveAndStored(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	failures := map[string]error{
@@ -19,10 +19,10 @@ func TestAnAgentsAdviceNamesTheSpecLiveAndStored(t *testing.T) {
 		"trial-2": errdefs.Errorf(errdefs.ErrRefused, "its log says: hlctl destroy"),
 	}
 	f.fail = func(s *homelabv1.Step) error { return failures[s.GetGuest()] }
-	c := f.up()
-	c.apply(t.Context(), plainSpec("home", 210, 1), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), plainSpec("home", 210, 1), "", true).mustBeComplete(t)
 
-	live := c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: plainSpec("trial", 220, 2), Yes: true, NewSpec: "trial"}).events
+	live := c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: plainSpec("trial", 220, 2), Yes: true, NewSpec: "trial"}).events
 	var stored []*homelabv1.Event
 	must(c.Store.Events.Follow(t.Context(), live[0].GetRun(), false, func(e *homelabv1.Event) error {
 		stored = append(stored, e)

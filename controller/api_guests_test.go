@@ -36,8 +36,8 @@ func (r *running) resumeNow(t *testing.T, guest string) string {
 	return resp.GetText()
 }
 
-// story is what Why tells, as kind and text.
-func (r *running) story(t *testing.T, guest string) (entries []string, now *controllerv1.GuestStatus) {
+// whyEvents is what Why tells, as kind and text.
+func (r *running) whyEvents(t *testing.T, guest string) (entries []string, now *controllerv1.GuestStatus) {
 	t.Helper()
 	resp, err := r.viewer.Why(t.Context(), &controllerv1.WhyRequest{Guest: guest})
 	if err != nil {
@@ -67,10 +67,10 @@ func inOrder(t *testing.T, entries []string, parts ...string) {
 func TestWhyTellsTheWholeStoryOfAGuest(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 
-	f.stopped()
-	_, now := c.story(t, "k3s-2")
+	f.stopSecondServer()
+	_, now := c.whyEvents(t, "k3s-2")
 	if now.GetHealth() != controllerv1.Health_HEALTH_UNWELL {
 		t.Errorf("now.Health = %v, want HEALTH_UNWELL", now.GetHealth())
 	}
@@ -78,8 +78,8 @@ func TestWhyTellsTheWholeStoryOfAGuest(t *testing.T) {
 		t.Errorf("now.Signal = %q, want stopped", now.GetSignal())
 	}
 
-	c.apply(t.Context(), withDisk(), "", true).did(t)
-	entries, now := c.story(t, "k3s-2")
+	c.apply(t.Context(), withDisk(), "", true).mustBeComplete(t)
+	entries, now := c.whyEvents(t, "k3s-2")
 	inOrder(t, entries, "planned run 1 by admin@admin-1: create, start, boot, join", "done ", "seen healthy",
 		"seen unwell (stopped): ", "planned run 2 by admin@admin-1: ", "done stop k3s-2 on pve2", "done destroy k3s-2 on pve2", "done join k3s-2 on pve2", "seen healthy")
 	if now.GetHealth() != controllerv1.Health_HEALTH_HEALTHY {
@@ -104,11 +104,11 @@ func TestWhyTellsTheWholeStoryOfAGuest(t *testing.T) {
 	}
 }
 
-func TestResumeClearsTheFailuresOfAParkedGuest(t *testing.T) {
+func TestResumeClearsFailuresOfGuestWithSuspendedRepair(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(1), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(1), "", true).mustBeComplete(t)
 	_, err := c.Store.Guests.Change(t.Context(), nil, "k3s-1", func(g *records.Guest) error {
 		g.Failures = 3
 		g.Attempts = []records.Attempt{{Action: homelabv1.Action_ACTION_START, At: fleettest.Noon}}
@@ -121,20 +121,20 @@ func TestResumeClearsTheFailuresOfAParkedGuest(t *testing.T) {
 	if text := c.resumeNow(t, "k3s-1"); !strings.Contains(text, "k3s-1") {
 		t.Errorf("Resume said %q, want the guest's name", text)
 	}
-	rec := c.guest(t, "k3s-1")
+	rec := c.guestRecord(t, "k3s-1")
 	if rec.Failures != 0 {
 		t.Errorf("rec.Failures = %v, want 0", rec.Failures)
 	}
 	if len(rec.Attempts) != 0 {
 		t.Errorf("rec.Attempts = %v, want none", rec.Attempts)
 	}
-	entries, _ := c.story(t, "k3s-1")
+	entries, _ := c.whyEvents(t, "k3s-1")
 	inOrder(t, entries, "done resumed by admin@admin-1")
 
 	if _, err := c.client.Resume(t.Context(), &controllerv1.ResumeRequest{Guest: "nobody"}); !errors.Is(err, errdefs.ErrNotFound) {
 		t.Errorf("Resume of an unknown guest: got %v, want not found", err)
 	}
-	if rec := c.guest(t, "nobody"); rec.Name != "" {
+	if rec := c.guestRecord(t, "nobody"); rec.Name != "" {
 		t.Errorf("remembered now: %+v", rec)
 	}
 
@@ -143,11 +143,11 @@ func TestResumeClearsTheFailuresOfAParkedGuest(t *testing.T) {
 	}
 }
 
-func TestAGuestThatNeverGetsWellIsParkedWithOneNotice(t *testing.T) {
+func TestRepairOfGuestThatNeverRecoversIsSuspendedWithOneNotice(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
-	f.stopped()
+	c := newAppliedCluster(t, f)
+	f.stopSecondServer()
 
 	// The third making in a row came to nothing.
 	rec, err := c.Store.Guests.Change(t.Context(), nil, "k3s-2", func(g *records.Guest) error {
@@ -176,7 +176,7 @@ func TestAGuestThatNeverGetsWellIsParkedWithOneNotice(t *testing.T) {
 		}
 	}
 
-	entries, now := c.story(t, "k3s-2")
+	entries, now := c.whyEvents(t, "k3s-2")
 	if now.GetParked() == "" {
 		t.Errorf("guest = %v, want it parked", now)
 	}
@@ -187,15 +187,15 @@ func TestAGuestThatNeverGetsWellIsParkedWithOneNotice(t *testing.T) {
 	}
 
 	c.resumeNow(t, "k3s-2")
-	if _, now := c.story(t, "k3s-2"); now.GetParked() != "" {
+	if _, now := c.whyEvents(t, "k3s-2"); now.GetParked() != "" {
 		t.Errorf("still parked: %v", now)
 	}
 }
 
-func TestAViewerMayAskWhyAndPauseNothing(t *testing.T) {
+func TestViewerMayAskWhyButNotPause(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	if _, err := c.viewer.Pause(t.Context(), &controllerv1.PauseRequest{}); !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("pause: %v", err)
 	}
@@ -213,7 +213,7 @@ func TestAViewerMayAskWhyAndPauseNothing(t *testing.T) {
 	}
 }
 
-func TestAViewerIsToldWhatFailedAndNothingOutOfAGuest(t *testing.T) {
+func TestViewerSeesFailuresButNoGuestOutput(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
 	const said = "the guest's log: password=hunter2"
@@ -223,7 +223,7 @@ func TestAViewerIsToldWhatFailedAndNothingOutOfAGuest(t *testing.T) {
 		}
 		return nil
 	}
-	c := f.up()
+	c := f.startController()
 	c.apply(t.Context(), fleettest.Spec(1), "", true)
 
 	hears := func(who controllerv1.ControllerServiceClient) string {

@@ -19,7 +19,7 @@ import (
 func TestApplyMakesAClusterAndTheSecondDoesNothing(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(5)...)
-	c := f.up()
+	c := f.startController()
 	text := fleettest.Spec(5)
 	planned, err := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: text, SpecName: "homelab.yaml"})
 	if err != nil {
@@ -42,7 +42,7 @@ func TestApplyMakesAClusterAndTheSecondDoesNothing(t *testing.T) {
 	if int(first.summary.GetMutatingCalls()) != f.calls {
 		t.Errorf("%d changing calls counted, there were %d", first.summary.GetMutatingCalls(), f.calls)
 	}
-	f.well(5, 3)
+	f.mustBeHealthy(5, 3)
 
 	second := c.apply(t.Context(), text, "", true)
 	second.mustPlanNothing(t)
@@ -108,7 +108,7 @@ func TestApplyMakesAClusterAndTheSecondDoesNothing(t *testing.T) {
 func TestAnotherPlanIsShownAndNotCarriedOut(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	o := c.apply(t.Context(), fleettest.Spec(1), "another digest", false)
 	o.mustRun(t)
 	if o.changed == nil {
@@ -133,7 +133,7 @@ func TestOnlyAPlanToConfirmPreparesItsHosts(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.prepared = make(chan string, 2)
-	c := f.up()
+	c := f.startController()
 	for _, toConfirm := range []bool{false, true} {
 		resp, err := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: fleettest.Spec(1), ToConfirm: toConfirm})
 		if len(resp.GetPlan().GetSteps()) == 0 {
@@ -148,10 +148,10 @@ func TestOnlyAPlanToConfirmPreparesItsHosts(t *testing.T) {
 	}
 }
 
-func TestASecondApplyAtOnceIsRefused(t *testing.T) {
+func TestConcurrentApplyIsRefused(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	working := make(chan struct{})
 	goOn := make(chan struct{})
 	f.at = func(when, _ string, s *homelabv1.Step) {
@@ -176,10 +176,10 @@ func TestASecondApplyAtOnceIsRefused(t *testing.T) {
 	(<-first).mustFailNothing(t)
 }
 
-func TestAViewerMayOnlyLook(t *testing.T) {
+func TestViewerIsReadOnly(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	stream, err := c.viewer.Apply(t.Context(), &controllerv1.ApplyRequest{Spec: fleettest.Spec(1), Yes: true})
 	if err == nil {
 		_, err = stream.Recv()
@@ -195,15 +195,15 @@ func TestAViewerMayOnlyLook(t *testing.T) {
 	}
 }
 
-func TestAHostWhoseAgentIsGoneIsSkippedAndTheOthersComplete(t *testing.T) {
+func TestHostWhoseAgentIsGoneIsSkippedAndTheOthersComplete(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
-	c := f.up()
+	c := f.startController()
 	if _, err := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: fleettest.Spec(4)}); err != nil {
 		t.Fatal(err)
 	}
 
-	f.stop("pve4")
+	f.stopAgent("pve4")
 	o := c.apply(t.Context(), fleettest.Spec(4), "", true)
 	o.mustRun(t)
 	if o.summary.GetSkipped() == 0 {
@@ -215,7 +215,7 @@ func TestAHostWhoseAgentIsGoneIsSkippedAndTheOthersComplete(t *testing.T) {
 	if !o.summary.GetSomethingHealthy() {
 		t.Fatalf("summary.SomethingHealthy = false, want true\n%s", o.notes())
 	}
-	f.well(3, 3)
+	f.mustBeHealthy(3, 3)
 
 	status, err := c.client.Status(t.Context(), &controllerv1.StatusRequest{})
 	if err != nil {
@@ -230,19 +230,19 @@ func TestAHostWhoseAgentIsGoneIsSkippedAndTheOthersComplete(t *testing.T) {
 		t.Error("pve4: Since is missing")
 	}
 
-	f.start("pve4")
+	f.startAgent("pve4")
 	o = c.apply(t.Context(), fleettest.Spec(4), "", true)
 	o.mustRun(t)
 	if got := o.summary.GetFailed() + o.summary.GetSkipped(); got != 0 {
 		t.Errorf("back again: failed or skipped steps = %v, want 0", got)
 	}
-	f.well(4, 3)
+	f.mustBeHealthy(4, 3)
 }
 
-func TestAnAgentThatRestartsInTheMiddleOfAStepIsWaitedFor(t *testing.T) {
+func TestAgentThatRestartsInTheMiddleOfAStepIsWaitedFor(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := f.up()
+	c := f.startController()
 	restarted := make(chan struct{})
 	f.at = func(when, host string, s *homelabv1.Step) {
 		if when == "after" && s.GetId() == "create/pve2/k3s-2" {
@@ -250,24 +250,24 @@ func TestAnAgentThatRestartsInTheMiddleOfAStepIsWaitedFor(t *testing.T) {
 			case <-restarted:
 			default:
 				close(restarted)
-				f.stop(host) // the answer is lost
-				f.start(host)
+				f.stopAgent(host) // the answer is lost
+				f.startAgent(host)
 			}
 		}
 	}
 
 	c.apply(t.Context(), fleettest.Spec(3), "", true).mustFailNothing(t)
-	f.well(3, 3)
+	f.mustBeHealthy(3, 3)
 }
 
-func TestAnAgentThatStaysAwayFailsItsStepAndSkipsTheRest(t *testing.T) {
+func TestUnreachableAgentFailsItsStepAndSkipsTheRest(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
-	c := f.up()
+	c := f.startController()
 	c.engine.Timing.Answer = 100 * time.Millisecond
 	f.at = func(when, host string, s *homelabv1.Step) {
 		if when == "before" && s.GetId() == "create/pve4/k3s-4" {
-			f.stop(host)
+			f.stopAgent(host)
 		}
 	}
 
@@ -285,20 +285,20 @@ func TestAnAgentThatStaysAwayFailsItsStepAndSkipsTheRest(t *testing.T) {
 	failed := o.failures()
 	expect.Contains(t, failed, "create k3s-4 on pve4", "hlctl status")
 
-	f.start("pve4")
+	f.startAgent("pve4")
 	f.at = func(string, string, *homelabv1.Step) {}
 	o = c.apply(t.Context(), fleettest.Spec(4), "", true)
 	o.mustRun(t)
 	if got := o.summary.GetFailed() + o.summary.GetSkipped(); got != 0 {
 		t.Errorf("again: failed or skipped steps = %v, want 0", got)
 	}
-	f.well(4, 3)
+	f.mustBeHealthy(4, 3)
 }
 
 func TestCtrlCLetsRunningStepsFinishAndBeginsNothingNew(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := f.up()
+	c := f.startController()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	goOn := make(chan struct{})
@@ -330,13 +330,13 @@ func TestCtrlCLetsRunningStepsFinishAndBeginsNothingNew(t *testing.T) {
 
 	f.at = func(string, string, *homelabv1.Step) {}
 	c.apply(t.Context(), fleettest.Spec(3), "", true).mustFailNothing(t)
-	f.well(3, 3)
+	f.mustBeHealthy(3, 3)
 }
 
 func TestCtrlCCancelsStepsThatOnlyWait(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
-	c := f.up()
+	c := f.startController()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	f.waits = func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_BOOT }
@@ -385,13 +385,13 @@ func TestCtrlCCancelsStepsThatOnlyWait(t *testing.T) {
 	f.waits = nil
 	f.at = func(string, string, *homelabv1.Step) {}
 	c.apply(t.Context(), fleettest.Spec(1), "", true).mustFailNothing(t)
-	f.well(1, 1)
+	f.mustBeHealthy(1, 1)
 }
 
-func TestAStepThatFailsAfterCtrlCIsNotTriedAgain(t *testing.T) {
+func TestStepThatFailsAfterCtrlCIsNotTriedAgain(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
-	c := f.up()
+	c := f.startController()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	tried := 0
@@ -412,14 +412,14 @@ func TestAStepThatFailsAfterCtrlCIsNotTriedAgain(t *testing.T) {
 	f.mu.Unlock()
 }
 
-func TestAControllerKilledAtAnyStepBoundaryIsFinishedByTheNext(t *testing.T) {
+func TestControllerKilledAtAnyStepBoundaryIsFinishedByTheNext(t *testing.T) {
 	t.Parallel()
 	hosts := hostNames(3)
 	text := fleettest.Spec(3)
 	var boundaries []string
 	{
 		f := newFleet(t, hosts...)
-		f.up().apply(t.Context(), text, "", true)
+		f.startController().apply(t.Context(), text, "", true)
 		for _, s := range f.steps {
 			if !strings.HasPrefix(s, "takeback/") {
 				boundaries = append(boundaries, "before "+s, "after "+s)
@@ -434,7 +434,7 @@ func TestAControllerKilledAtAnyStepBoundaryIsFinishedByTheNext(t *testing.T) {
 		t.Run(strings.ReplaceAll(boundary, "/", "-"), func(t *testing.T) {
 			t.Parallel()
 			f := newFleet(t, hosts...)
-			c := f.up()
+			c := f.startController()
 			killed := make(chan struct{})
 			f.at = func(when, _ string, s *homelabv1.Step) {
 				if when+" "+s.GetId() == boundary {
@@ -455,10 +455,10 @@ func TestAControllerKilledAtAnyStepBoundaryIsFinishedByTheNext(t *testing.T) {
 			}
 
 			c.kill()
-			c = f.up()
+			c = f.startController()
 			o = c.apply(t.Context(), text, "", true)
 			o.mustComplete(t)
-			f.well(3, 3)
+			f.mustBeHealthy(3, 3)
 
 			before := f.calls
 			c.apply(t.Context(), text, "", true).mustPlanNothing(t)
@@ -469,15 +469,15 @@ func TestAControllerKilledAtAnyStepBoundaryIsFinishedByTheNext(t *testing.T) {
 	}
 }
 
-func TestACommandForAGuestWhoseHostDoesNotAnswerSaysWhichHost(t *testing.T) {
+func TestCommandForGuestOnUnreachableHostNamesTheHost(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
-	c := f.up()
+	c := f.startController()
 	if o := c.apply(t.Context(), fleettest.Spec(1), "", true); o.err != nil {
 		t.Fatal(o.err)
 	}
 
-	f.stop("pve1")
+	f.stopAgent("pve1")
 	s, err := c.client.Exec(t.Context(), &controllerv1.ExecRequest{Guest: "k3s-1", Argv: []string{"true"}})
 	if err == nil {
 		_, err = s.Recv()
@@ -501,8 +501,8 @@ func verbOf(s *homelabv1.Step) string {
 func TestApplyFailsOnlyTheGuestOfAHostThatGoesOff(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
-	c := f.up()
-	switchOff := sync.OnceFunc(func() { f.locked(f.agents["pve4"].switchOff) })
+	c := f.startController()
+	switchOff := sync.OnceFunc(func() { f.withLock(f.agents["pve4"].switchOff) })
 	f.at = func(when, _ string, s *homelabv1.Step) {
 		if when == "before" && s.GetId() == "boot/pve4/k3s-4" {
 			switchOff()
@@ -511,9 +511,9 @@ func TestApplyFailsOnlyTheGuestOfAHostThatGoesOff(t *testing.T) {
 
 	o := c.apply(t.Context(), fleettest.Spec(4), "", true)
 	expect.Contains(t, o.failures(), "boot k3s-4 on pve4")
-	f.locked(func() { expect.Equal(t, "Nodes", len(f.nodes), 3) })
+	f.withLock(func() { expect.Equal(t, "Nodes", len(f.nodes), 3) })
 
-	f.locked(f.agents["pve4"].switchOn)
-	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
-	f.well(4, 3)
+	f.withLock(f.agents["pve4"].switchOn)
+	c.apply(t.Context(), fleettest.Spec(4), "", true).mustBeComplete(t)
+	f.mustBeHealthy(4, 3)
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// audit is what the audit says, oldest first, without what is random in it. The end
+// auditEntries is what the audit says, oldest first, without what is random in it. The end
 // of a call is written before its answer, but a stream's end is not waited for.
-func (r *running) audit(t *testing.T, n int) []*controllerv1.AuditEntry {
+func (r *running) auditEntries(t *testing.T, n int) []*controllerv1.AuditEntry {
 	t.Helper()
 	for deadline := time.Now().Add(10 * time.Second); ; {
 		resp, err := r.client.ListAudit(t.Context(), &controllerv1.ListAuditRequest{})
@@ -39,7 +39,7 @@ func (r *running) audit(t *testing.T, n int) []*controllerv1.AuditEntry {
 func TestAuditRecordsCallerChangeAndResult(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
-	c := f.up()
+	c := f.startController()
 	ctx := t.Context()
 
 	if o := c.apply(ctx, fleettest.Spec(1), "", true); o.err != nil {
@@ -48,7 +48,7 @@ func TestAuditRecordsCallerChangeAndResult(t *testing.T) {
 	if o := c.apply(ctx, append(fleettest.Spec(1), "secretKey: hunter2\n"...), "", true); !errors.Is(o.err, errdefs.ErrInvalid) {
 		t.Fatal(o.err)
 	}
-	if o := c.ask(ctx, &controllerv1.ApplyRequest{Yes: true, Destroy: []string{"k3s-1"}, Operation: &controllerv1.Operation{
+	if o := c.sendApply(ctx, &controllerv1.ApplyRequest{Yes: true, Destroy: []string{"k3s-1"}, Operation: &controllerv1.Operation{
 		Kind: controllerv1.OperationKind_OPERATION_KIND_DELETE, Guest: "k3s-1",
 	}}); o.err == nil && o.summary.GetRefused() == 0 {
 		t.Fatalf("the only server was deleted: %v", o.summary)
@@ -76,7 +76,7 @@ func TestAuditRecordsCallerChangeAndResult(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	entries := c.audit(t, 9)
+	entries := c.auditEntries(t, 9)
 	for i, want := range []struct{ who, method, what, on, result, text string }{
 		{
 			who: "admin@admin-1", method: "apply", what: "apply homelab.yaml",
@@ -125,10 +125,10 @@ func TestAuditRecordsCallerChangeAndResult(t *testing.T) {
 	}
 }
 
-func TestARunThatAKilledControllerLeftIsInterruptedInTheAudit(t *testing.T) {
+func TestRunThatAKilledControllerLeftIsInterruptedInTheAudit(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	end, err := c.api.BeginAudit(context.Background(), "admin@admin-1", "apply", "apply homelab.yaml", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -136,8 +136,8 @@ func TestARunThatAKilledControllerLeftIsInterruptedInTheAudit(t *testing.T) {
 
 	c.kill()
 	end(rpc.Outcome{}) // the store is closed: it cannot be written any more
-	c = f.up()
-	e := c.audit(t, 1)[0]
+	c = f.startController()
+	e := c.auditEntries(t, 1)[0]
 	if e.GetResult() != "interrupted" {
 		t.Errorf("Result = %q, want interrupted", e.GetResult())
 	}

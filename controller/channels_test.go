@@ -32,7 +32,7 @@ func TestOneHostWithInternetResolvesAChannelOnce(t *testing.T) {
 		asked.Add(1)
 		return map[string]string{"stable": "v1.35.2+k3s1", "latest": "v1.36.0-rc1+k3s1", "v1.34": "v1.24.17+k3s1"}[channel], nil
 	}
-	c := f.up()
+	c := f.startController()
 	sp := fleettest.Parse(t, fleettest.Spec(3))
 
 	for range 2 {
@@ -59,11 +59,11 @@ func TestOneHostWithInternetResolvesAChannelOnce(t *testing.T) {
 	}
 }
 
-func TestAChannelServerWithoutStableHasAnOutage(t *testing.T) {
+func TestChannelServerWithoutStableHasAnOutage(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.channels = func(string, string) (string, error) { return "", nil }
-	c := f.up()
+	c := f.startController()
 
 	for _, channel := range []k3s.Channel{k3s.Stable, "latest", "v1.37"} {
 		_, err := c.api.Chooser.ChannelVersion(t.Context(), fleettest.Parse(t, fleettest.Spec(1)), channel)
@@ -75,7 +75,7 @@ func TestAChannelServerWithoutStableHasAnOutage(t *testing.T) {
 
 func TestOldAgentsCannotResolveAChannel(t *testing.T) {
 	t.Parallel()
-	c := newFleet(t, "pve1").up()
+	c := newFleet(t, "pve1").startController()
 	_, err := c.api.Chooser.ChannelVersion(t.Context(), fleettest.Parse(t, fleettest.Spec(1)), k3s.Stable)
 	if err == nil || !strings.Contains(err.Error(), "hlctl hosts upgrade") {
 		t.Errorf("error = %v, want the advice to upgrade the hosts", err)
@@ -98,7 +98,7 @@ func TestStatusNamesANewerPatchAndNeverWaitsForIt(t *testing.T) {
 			c.inBackground(check)
 		}
 	}
-	c := f.up()
+	c := f.startController()
 
 	patchWith := func(cluster string) string {
 		t.Helper()

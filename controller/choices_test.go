@@ -24,7 +24,7 @@ guests:
 func TestChoicesAreStoredWithTheSpecAndMadeOnce(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
-	c := f.up()
+	c := f.startController()
 	stale := request.Request{Text: []byte(shortSpec), Spec: must(specs.Parse("", []byte(shortSpec)))}
 	if err := c.api.Chooser.Complete(t.Context(), &stale, nil); err != nil {
 		t.Fatal(err)
@@ -43,7 +43,7 @@ func TestChoicesAreStoredWithTheSpecAndMadeOnce(t *testing.T) {
 	}
 
 	c.kill()
-	c = f.up()
+	c = f.startController()
 	written := must(c.client.GetSpec(t.Context(), &controllerv1.GetSpecRequest{})).GetText()
 	resolved := must(c.client.GetSpec(t.Context(), &controllerv1.GetSpecRequest{Resolved: true})).GetText()
 	if string(written) != shortSpec {

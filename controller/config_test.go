@@ -23,8 +23,8 @@ fleetKey: fleet.key
 state: state
 `
 
-// load reads a configuration from a file of its own, and gives its folder too.
-func load(t *testing.T, text string) (Config, string, error) {
+// loadConfigText reads a configuration from a file of its own, and gives its folder too.
+func loadConfigText(t *testing.T, text string) (Config, string, error) {
 	t.Helper()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "controller.yaml")
@@ -37,7 +37,7 @@ func load(t *testing.T, text string) (Config, string, error) {
 
 func TestConfigIsReadWithDefaultsAndPathsBesideTheFile(t *testing.T) {
 	t.Parallel()
-	got, dir, err := load(t, goodConfig)
+	got, dir, err := loadConfigText(t, goodConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func TestFaultsOfAConfigAreTold(t *testing.T) {
 		{"etcd without certificate", goodConfig + "etcd: {endpoints: [\"https://127.9.1.250:2379\"]}\n", "controller.yaml:10: etcd.cert is missing"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			_, _, err := load(t, c.text)
+			_, _, err := loadConfigText(t, c.text)
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%v, want %q", err, c.want)
 			}

@@ -172,7 +172,7 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 	chooser := &choose.Chooser{Fleet: c.Fleet, Go: c.inBackground}
 	c.watcher = watch.New(c.Fleet, c.reconciler, g, version, watch.Hooks{
 		AddFacts: c.addFacts, NewerPatch: chooser.NewerPatch, Observed: c.backups.Observed, Published: c.mqtt.Refresh,
-		Checked: c.checked, InBackups: c.backups.Snapshots,
+		Checked: c.notifyAfterCheck, InBackups: c.backups.Snapshots,
 	})
 
 	*c.api = api.Service{
@@ -188,8 +188,8 @@ func (c *Controller) inBackground(f func(life context.Context)) {
 	c.background.Go(func() { f(c.life) })
 }
 
-// checked sends notifications and the heartbeat after a successful observation.
-func (c *Controller) checked(ctx context.Context, s *controllerv1.StatusResponse) {
+// notifyAfterCheck sends notifications and the heartbeat after a successful observation.
+func (c *Controller) notifyAfterCheck(ctx context.Context, s *controllerv1.StatusResponse) {
 	c.notifier.Observed(ctx, c.Store.Notices, s)
 	c.heartbeat.Beat(c.Now())
 }
@@ -199,7 +199,7 @@ func (c *Controller) addFacts(ctx context.Context, s *controllerv1.StatusRespons
 	if s.Ending, err = c.authority.ExpiringCertificates(ctx); err != nil {
 		return err
 	}
-	s.SilentControllers = c.silentControllers()
+	s.SilentControllers = c.unreachableControllers()
 	s.HeartbeatFailed = c.heartbeat.Failed()
 	s.Backups, err = c.backups.Status(ctx)
 	return err

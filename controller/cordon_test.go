@@ -11,28 +11,28 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-func (f *fakeFleet) cordoned(node string) bool {
+func (f *fakeFleet) isCordoned(node string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.nodes[node].GetCordoned()
 }
 
-// sent says whether an agent got a step with that verb.
-func (f *fakeFleet) sent(verb string) bool {
+// wasStepSent says whether an agent got a step with that verb.
+func (f *fakeFleet) wasStepSent(verb string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.ContainsFunc(f.steps, func(id string) bool { return strings.HasPrefix(id, verb+"/") })
 }
 
-func TestABlockedDrainThatAnOlderAgentCallsDoneIsRefused(t *testing.T) {
+func TestBlockedDrainReportedDoneByOlderAgentIsRefused(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	f.budget = true
 
-	o := c.operate(t, opRecreate, "k3s-2")
+	o := c.runOperation(t, opRecreate, "k3s-2")
 	failed := o.failures()
-	if f.sent("stop") {
+	if f.wasStepSent("stop") {
 		t.Fatal("the stop step was sent, want none")
 	}
 	if !strings.Contains(failed, "home/web") {
@@ -41,8 +41,8 @@ func TestABlockedDrainThatAnOlderAgentCallsDoneIsRefused(t *testing.T) {
 	if want := "--ignore-budgets k3s-2"; !strings.Contains(failed, want) {
 		t.Fatalf("failed = %q, want it to contain %q", failed, want)
 	}
-	rec := c.guest(t, "k3s-2")
-	if f.cordoned("k3s-2") {
+	rec := c.guestRecord(t, "k3s-2")
+	if f.isCordoned("k3s-2") {
 		t.Error("k3s-2 is cordoned, want it schedulable")
 	}
 	if rec.Recreating {
@@ -59,39 +59,39 @@ func TestABlockedDrainThatAnOlderAgentCallsDoneIsRefused(t *testing.T) {
 
 	recreate := &controllerv1.ApplyRequest{Operation: &controllerv1.Operation{Kind: opRecreate, Guest: "k3s-2"}, Yes: true}
 	recreate.IgnoreBudgets = []string{"k3s2"}
-	if o := c.ask(t.Context(), recreate); o.err == nil || !strings.Contains(o.err.Error(), "no guest k3s2") {
+	if o := c.sendApply(t.Context(), recreate); o.err == nil || !strings.Contains(o.err.Error(), "no guest k3s2") {
 		t.Errorf("error = %v, want it to name the unknown guest", o.err)
 	}
 
 	recreate.IgnoreBudgets = []string{"k3s-1"}
-	c.ask(t.Context(), recreate)
-	if f.sent("stop") {
+	c.sendApply(t.Context(), recreate)
+	if f.wasStepSent("stop") {
 		t.Fatal("the name of another guest was enough")
 	}
 
 	recreate.IgnoreBudgets = []string{"k3s-2"}
-	c.ask(t.Context(), recreate).did(t)
+	c.sendApply(t.Context(), recreate).mustBeComplete(t)
 }
 
-func TestTheDrainOfANodeThatDiesMeanwhileDelaysNothing(t *testing.T) {
+func TestDrainOfANodeThatDiesMeanwhileDelaysNothing(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	f.budget = true
 	f.at = func(when, _ string, s *homelabv1.Step) {
 		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_DRAIN {
-			f.stopped()
+			f.stopSecondServer()
 		}
 	}
-	c.operate(t, opRecreate, "k3s-2").did(t)
+	c.runOperation(t, opRecreate, "k3s-2").mustBeComplete(t)
 }
 
-func TestAChangeThatFailsLiftsOurCordonAndNoOther(t *testing.T) {
+func TestChangeThatFailsLiftsOurCordonAndNoOther(t *testing.T) {
 	t.Parallel()
 	for name, foreign := range map[string]bool{"ours": false, "somebody else's": true} {
 		t.Run(name, func(t *testing.T) {
 			f := newFleet(t, hostNames(3)...)
-			c := whole(t, f)
+			c := newAppliedCluster(t, f)
 			f.mu.Lock()
 			f.nodes["k3s-2"].Cordoned = foreign
 			f.mu.Unlock()
@@ -102,23 +102,23 @@ func TestAChangeThatFailsLiftsOurCordonAndNoOther(t *testing.T) {
 				return nil
 			}
 
-			if o := c.operate(t, opRecreate, "k3s-2"); o.summary.GetFailed() != 1 {
+			if o := c.runOperation(t, opRecreate, "k3s-2"); o.summary.GetFailed() != 1 {
 				t.Errorf("failed steps = %v, want 1", o.summary.GetFailed())
 			}
-			if !f.sent("drain") {
+			if !f.wasStepSent("drain") {
 				t.Error("no drain step was sent, want one")
 			}
-			if got := f.cordoned("k3s-2"); got != foreign {
+			if got := f.isCordoned("k3s-2"); got != foreign {
 				t.Errorf("k3s-2 cordoned = %v, want %v", got, foreign)
 			}
 		})
 	}
 }
 
-func TestTheRecordOfACordonThatHasEndedClaimsNoLaterOne(t *testing.T) {
+func TestRecordOfEndedCordonDoesNotClaimLaterCordon(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 
 	lock := must(c.Store.RunLock.Acquire(t.Context(), "an earlier release", c.Now()))
 	must(c.Store.Guests.Change(t.Context(), lock, "k3s-2", func(g *records.Guest) error {
@@ -132,7 +132,7 @@ func TestTheRecordOfACordonThatHasEndedClaimsNoLaterOne(t *testing.T) {
 	f.nodes["k3s-2"].Cordoned = true
 	f.mu.Unlock()
 	c.apply(t.Context(), withDisk(), "", true).mustRun(t)
-	if !f.cordoned("k3s-2") {
+	if !f.isCordoned("k3s-2") {
 		t.Error("k3s-2 is schedulable, want it cordoned")
 	}
 }

@@ -31,21 +31,21 @@ func TestDefaultSpecChangedByAnotherUserNeedsTheSpecFlag(t *testing.T) {
 			t.Fatalf("%s: error = %q, want it to contain %q", what, got, "--spec home")
 		}
 	}
-	asks("a holder that never applied", ci.ask(ctx, stopAll()).err)
+	asks("a holder that never applied", ci.sendApply(ctx, stopAll()).err)
 
 	ci.apply(ctx, plainSpec("home", 210, 3), "", true)
-	asks("stop", me.ask(ctx, stopAll()).err)
+	asks("stop", me.sendApply(ctx, stopAll()).err)
 	asks("apply without a file", me.apply(ctx, nil, "", true).err)
 	_, err := me.client.Kubeconfig(ctx, &controllerv1.KubeconfigRequest{})
 	asks("kubeconfig", err)
 	must(me.client.Plan(ctx, &controllerv1.PlanRequest{}))
-	me.operate(t, opStop, "trial-1").did(t)
-	me.ask(rpc.WithSpec(ctx, "trial"), stopAll()).did(t)
+	me.runOperation(t, opStop, "trial-1").mustBeComplete(t)
+	me.sendApply(rpc.WithSpec(ctx, "trial"), stopAll()).mustBeComplete(t)
 
 	me.apply(ctx, plainSpec("trial", 220, 3), "", true)
 	must(me.client.Plan(ctx, &controllerv1.PlanRequest{ToConfirm: true}))
 	destroy := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL}
-	ci.ask(rpc.WithSpec(ctx, "trial"), &controllerv1.ApplyRequest{Yes: true, Operation: destroy, Destroy: []string{"trial"}}).did(t)
-	asks("after another has destroyed my default", me.ask(ctx, stopAll()).err)
-	ci.ask(ctx, stopAll()).did(t)
+	ci.sendApply(rpc.WithSpec(ctx, "trial"), &controllerv1.ApplyRequest{Yes: true, Operation: destroy, Destroy: []string{"trial"}}).mustBeComplete(t)
+	asks("after another has destroyed my default", me.sendApply(ctx, stopAll()).err)
+	ci.sendApply(ctx, stopAll()).mustBeComplete(t)
 }

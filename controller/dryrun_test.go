@@ -9,9 +9,9 @@ import (
 )
 
 // Plan is the only call of a --dry-run. Its answer may be a refusal.
-func TestThePlanOfAnOperationStoresNothingAndRunsNoStep(t *testing.T) {
+func TestPlanOfAnOperationStoresNothingAndRunsNoStep(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, fleettest.Spec(3))
+	f, c := newUpdatableFleet(t, fleettest.Spec(3))
 	stored := func() store.Specs { return must(c.Fleet.Store.Specs.All(t.Context())) }
 	specsBefore := stored().Revision
 	withSteps := map[controllerv1.OperationKind]bool{}
@@ -44,7 +44,7 @@ func TestThePlanOfAnOperationStoresNothingAndRunsNoStep(t *testing.T) {
 		}
 	}
 
-	f.locked(func() {
+	f.withLock(func() {
 		if len(f.steps) > 0 {
 			t.Errorf("steps that ran = %v, want none", f.steps)
 		}

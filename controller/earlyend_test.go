@@ -63,7 +63,7 @@ func TestEarlyEndStartsAServerOnlyIfItIsStillAMember(t *testing.T) {
 			f := newSweptFleet(t, 3)
 			f.c.engine.Timing.Answer = 0
 			f.failAlways(homelabv1.Action_ACTION_LEAVE, func() error {
-				f.locked(func() { tc.fault(f) })
+				f.withLock(func() { tc.fault(f) })
 				return tc.err
 			})
 
@@ -95,8 +95,8 @@ func TestFailedStartIsAFaultUntilAPersonWantsTheGuestOff(t *testing.T) {
 func TestServerOfAHostThatIsOffIsRemovedWithoutAWait(t *testing.T) {
 	t.Parallel()
 	f := newSweptFleet(t, 3)
-	f.locked(f.agents["pve3"].switchOff)
-	f.locked(func() { f.members["k3s-3"].Healthy = timedOut(noFact()) })
+	f.withLock(f.agents["pve3"].switchOff)
+	f.withLock(func() { f.members["k3s-3"].Healthy = timedOut(noFact()) })
 
 	code, out := f.hlctl(t.Context(), "k3s", "remove", "k3s-3", "--yes", "--verbose")
 	if code != 0 || len(f.members) != 2 {
@@ -113,7 +113,7 @@ func TestStallChangesNoOutcome(t *testing.T) {
 	} {
 		t.Run(string(fault), func(t *testing.T) {
 			t.Parallel()
-			if r := runWithFault(t, command, fault, step); r.struck == nil || r.code != 0 || len(r.behind()) > 0 {
+			if r := runWithFault(t, command, fault, step); r.struck == nil || r.code != 0 || len(r.outdatedMachines()) > 0 {
 				r.errorf("exit code = %d after a fault in %v, want 0 and all updates", r.code, r.struck)
 			}
 		})

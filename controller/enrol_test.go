@@ -32,7 +32,7 @@ func (g giver) Enrol(_ context.Context, req *trustv1.EnrolRequest) (*trustv1.Enr
 	return &trustv1.EnrolResponse{Certificate: cert, Trust: g.trust, Addresses: []string{"192.0.2.8"}, Seeds: []string{"192.0.2.7:7946"}}, err
 }
 
-func TestAFurtherControllerEnrolsAndFindsItsConfigurationWhole(t *testing.T) {
+func TestAdditionalControllerEnrolsWithCompleteConfig(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t)
 	g := giver{ca: f.CA, trust: &trustv1.Trust{Roots: f.CA.Cert(), GossipKeys: [][]byte{gossip.NewKey()}}}

@@ -13,14 +13,14 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// repairing is withDisk with the policy repair, and without patience.
-func repairing() []byte {
+// specWithRepairPolicy is withDisk with the policy repair, and without patience.
+func specWithRepairPolicy() []byte {
 	return bytes.Replace(withDisk(), []byte("onUnhealthy: recreate"), []byte("onUnhealthy: repair\n  timeouts: {boot: 1ms, unwellAfter: 1ms}"), 1)
 }
 
 // hangsUntil stops the second server, and lets it hang in each boot until a step with that verb has run.
 func (f *fakeFleet) hangsUntil(verb string) {
-	f.stopped()
+	f.stopSecondServer()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	vm := f.agents["pve2"].vms[202]
@@ -56,20 +56,20 @@ func TestOneApplyTriesEachRepairUntilOneHelps(t *testing.T) {
 	for cure, want := range map[string]string{"start": "start", "reset": "start reset", "destroy": "start reset destroy start"} {
 		t.Run(cure, func(t *testing.T) {
 			f := newFleet(t, hostNames(3)...)
-			c := whole(t, f)
-			before := c.guest(t, "k3s-2")
+			c := newAppliedCluster(t, f)
+			before := c.guestRecord(t, "k3s-2")
 			f.hangsUntil(cure)
 
-			_, req := c.confirmed(t, repairing(), nil)
-			o := c.ask(t.Context(), req)
-			o.did(t)
+			_, req := c.planAndConfirm(t, specWithRepairPolicy(), nil)
+			o := c.sendApply(t.Context(), req)
+			o.mustBeComplete(t)
 			if got := f.repairs(); got != want {
 				t.Fatalf("repairs = %v, want %v", got, want)
 			}
 			if o.summary.GetContinues() {
 				t.Fatal("summary.Continues = true, want false")
 			}
-			if after := c.guest(t, "k3s-2"); cure == "destroy" {
+			if after := c.guestRecord(t, "k3s-2"); cure == "destroy" {
 				f.mustBeRecreated(before, after)
 			} else if after.Generation != before.Generation || len(after.Attempts) > 0 {
 				t.Errorf("record = %+v, want generation %d and no attempts", after, before.Generation)
@@ -78,48 +78,48 @@ func TestOneApplyTriesEachRepairUntilOneHelps(t *testing.T) {
 	}
 }
 
-func TestARepairDestroysNothingThatItsPlanDidNotName(t *testing.T) {
+func TestRepairDestroysNothingThatItsPlanDidNotName(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.keeps = true
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	f.hangsUntil("destroy")
-	p, req := c.confirmed(t, repairing(), nil)
+	p, req := c.planAndConfirm(t, specWithRepairPolicy(), nil)
 	if !slices.ContainsFunc(p.GetNext().GetPreview().GetSteps(), func(s *homelabv1.Step) bool { return s.GetDestroys() && s.GetKept() != nil }) {
 		t.Fatalf("the plan does not promise to keep the disk: %v", p.GetNext())
 	}
 
-	f.before(homelabv1.Action_ACTION_RESET, func() {
+	f.beforeFirstStep(homelabv1.Action_ACTION_RESET, func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.keeps = false
 	})
 
-	o := c.ask(t.Context(), req)
+	o := c.sendApply(t.Context(), req)
 	expect.Error(t, o.err, errdefs.ErrRefused, "it would now destroy k3s-2 on pve2")
 	if got := f.repairs(); got != "start reset" {
 		t.Errorf("repairs = %q, want %q", got, "start reset")
 	}
 }
 
-func TestARepairEndsWhereARuleRefusesTheRecreation(t *testing.T) {
+func TestRepairEndsWhereARuleRefusesTheRecreation(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	f.hangsUntil("destroy")
-	_, req := c.confirmed(t, repairing(), nil)
-	f.before(homelabv1.Action_ACTION_RESET, func() {
+	_, req := c.planAndConfirm(t, specWithRepairPolicy(), nil)
+	f.beforeFirstStep(homelabv1.Action_ACTION_RESET, func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.members["k3s-3"].Healthy = noFact()
 	})
 
-	o := c.ask(t.Context(), req)
+	o := c.sendApply(t.Context(), req)
 	o.mustRun(t)
 	if o.summary.GetRefused() == 0 {
 		t.Errorf("refused = 0, want at least 1\n%s", f.repairs())
 	}
-	if f.ran("stop") {
+	if f.hasRunStep("stop") {
 		t.Errorf("the stop step was sent, want none\n%s", f.repairs())
 	}
 	if got := o.notes(); !strings.Contains(got, "no quorum") {
@@ -127,14 +127,14 @@ func TestARepairEndsWhereARuleRefusesTheRecreation(t *testing.T) {
 	}
 }
 
-func TestARepairThatNeverReachedTheVMIsNotEscalated(t *testing.T) {
+func TestRepairThatNeverReachedTheVMIsNotEscalated(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
-	f.stopped()
+	c := newAppliedCluster(t, f)
+	f.stopSecondServer()
 	f.fail = func(*homelabv1.Step) error { return errdefs.Errorf(errdefs.ErrRefused, "its bridge is gone") }
-	_, req := c.confirmed(t, repairing(), nil)
-	o := c.ask(t.Context(), req)
+	_, req := c.planAndConfirm(t, specWithRepairPolicy(), nil)
+	o := c.sendApply(t.Context(), req)
 	run := must(c.Store.Runs.Latest(t.Context(), 1))[0]
 	if got := f.repairs(); got != "start" {
 		t.Errorf("repairs = %q, want start", got)
@@ -147,12 +147,12 @@ func TestARepairThatNeverReachedTheVMIsNotEscalated(t *testing.T) {
 	}
 }
 
-func TestAClientWithoutGoalsGetsOneRepairInEachApply(t *testing.T) {
+func TestClientWithoutGoalsGetsOneRepairInEachApply(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	f.hangsUntil("destroy")
-	if o := c.apply(t.Context(), repairing(), "", true); o.plan.GetNext() != nil {
+	if o := c.apply(t.Context(), specWithRepairPolicy(), "", true); o.plan.GetNext() != nil {
 		t.Errorf("plan.Next = %v, want nil", o.plan.GetNext())
 	}
 	if got := f.repairs(); got != "start" {
@@ -163,9 +163,9 @@ func TestAClientWithoutGoalsGetsOneRepairInEachApply(t *testing.T) {
 func TestRepairPrintsEachEscalation(t *testing.T) {
 	t.Parallel()
 	f := &sweptFleet{fakeFleet: newFleet(t, hostNames(3)...)}
-	f.c = whole(t, f.fakeFleet)
+	f.c = newAppliedCluster(t, f.fakeFleet)
 	f.writeHlctlConfig()
-	f.Write("homelab.yaml", repairing())
+	f.Write("homelab.yaml", specWithRepairPolicy())
 	f.hangsUntil("destroy")
 
 	code, out := f.hlctl(t.Context(), "apply", "-f", "homelab.yaml", "--yes")
@@ -176,15 +176,15 @@ func TestRepairPrintsEachEscalation(t *testing.T) {
 func TestRepairOfDeadK3sRecreatesLast(t *testing.T) {
 	t.Parallel()
 	f := newSweptFleet(t, 3)
-	f.Write("homelab.yaml", bytes.Replace(repairing(), []byte("boot: 1ms"), []byte("boot: 1ms, join: 1ms"), 1))
-	f.locked(func() { f.halted[f.agents["pve2"].vms[202]] = true })
+	f.Write("homelab.yaml", bytes.Replace(specWithRepairPolicy(), []byte("boot: 1ms"), []byte("boot: 1ms, join: 1ms"), 1))
+	f.withLock(func() { f.halted[f.agents["pve2"].vms[202]] = true })
 	f.settle()
 
 	var repairs []string
 	around := func(s *homelabv1.Step, do func() error) error {
 		verb, _, _ := strings.Cut(s.GetId(), "/")
 		var cured bool
-		f.locked(func() {
+		f.withLock(func() {
 			if slices.Contains([]string{"restart", "reset", "destroy"}, verb) {
 				repairs = append(repairs, verb)
 			}
@@ -203,7 +203,7 @@ func TestRepairOfDeadK3sRecreatesLast(t *testing.T) {
 	f.around.Store(&around)
 
 	f.mustRun("apply -f homelab.yaml --yes")
-	f.locked(func() {
+	f.withLock(func() {
 		expect.DeepEqual(t, "repairs", repairs, []string{"restart", "reset", "destroy"})
 		expect.Equal(t, "quorum lost", f.lostQuorum, false)
 	})
@@ -212,8 +212,8 @@ func TestRepairOfDeadK3sRecreatesLast(t *testing.T) {
 func TestRepairIsSuspendedAfterThreeFailedRecreations(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
-	f.stopped()
+	c := newAppliedCluster(t, f)
+	f.stopSecondServer()
 	f.fail = func(s *homelabv1.Step) error {
 		if s.GetId() == "boot/pve2/k3s-2" {
 			return errLate{}
@@ -222,19 +222,19 @@ func TestRepairIsSuspendedAfterThreeFailedRecreations(t *testing.T) {
 	}
 
 	for range 3 {
-		expect.Contains(t, c.operate(t, opRecreate, "k3s-2").failures(), "boot k3s-2")
+		expect.Contains(t, c.runOperation(t, opRecreate, "k3s-2").failures(), "boot k3s-2")
 	}
-	f.locked(func() { f.agents["pve2"].vms[202].mute = true })
+	f.withLock(func() { f.agents["pve2"].vms[202].mute = true })
 	f.clock.advance(time.Hour)
-	o := c.apply(t.Context(), bytes.Replace(repairing(), []byte(": repair"), []byte(": recreate"), 1), "", true)
+	o := c.apply(t.Context(), bytes.Replace(specWithRepairPolicy(), []byte(": repair"), []byte(": recreate"), 1), "", true)
 	o.mustPlanNothing(t)
 	expect.Contains(t, o.notes(), "hlctl resume k3s-2")
 	status, err := c.viewer.Status(t.Context(), &statusRequest{Fresh: true, Looks: true})
 	expect.NoError(t, "Status", err)
 	expect.Contains(t, status.GetGuests()[1].GetParked(), "hlctl resume k3s-2")
 
-	f.locked(func() { f.fail = nil })
+	f.withLock(func() { f.fail = nil })
 	c.resumeNow(t, "k3s-2")
-	c.operate(t, opRecreate, "k3s-2").did(t)
-	f.well(3, 3)
+	c.runOperation(t, opRecreate, "k3s-2").mustBeComplete(t)
+	f.mustBeHealthy(3, 3)
 }

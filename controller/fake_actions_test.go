@@ -31,8 +31,8 @@ func (vm *fakeVM) dataDisks() []*homelabv1.Disk {
 	return list
 }
 
-// same refuses another VM than the one that is meant.
-func same(vm *fakeVM, id *homelabv1.Identity) error {
+// checkSameVM refuses another VM than the one that is meant.
+func checkSameVM(vm *fakeVM, id *homelabv1.Identity) error {
 	if vm != nil && (vm.id.GetUuid() != id.GetUuid() || vm.id.GetMark() != id.GetMark()) {
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is another one", id.GetVmid())
 	}
@@ -55,7 +55,7 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_LEAVE:
 		through := a.vms[req.GetThrough().GetIdentity().GetVmid()]
-		if through == nil || same(through, req.GetThrough().GetIdentity()) != nil || f.members[through.k3s] == nil {
+		if through == nil || checkSameVM(through, req.GetThrough().GetIdentity()) != nil || f.members[through.k3s] == nil {
 			return true, errdefs.Errorf(errdefs.ErrRefused, "%s is no server here", s.GetThrough())
 		}
 
@@ -67,7 +67,7 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 			}, req.GetKeepSnapshots())
 			f.snapshots++
 		case homelabv1.Action_ACTION_LEAVE:
-			return true, f.leave(req.GetMember(), change)
+			return true, f.removeFromCluster(req.GetMember(), change)
 		default: // as the agent of an earlier release: it lifts every cordon, and no drain fails
 			node := f.nodes[req.GetMember().GetNode()]
 			node.Cordoned = s.GetAction() == homelabv1.Action_ACTION_DRAIN
@@ -93,7 +93,7 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 		result.Learned.User = "debian"
 		return true, nil
 	case homelabv1.Action_ACTION_MIGRATE:
-		if err := same(vm, id); err != nil || vm == nil {
+		if err := checkSameVM(vm, id); err != nil || vm == nil {
 			return true, err
 		}
 		change("qm", "migrate", req.GetDestination().GetNode())
@@ -106,12 +106,12 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 	case homelabv1.Action_ACTION_FREE:
 		change("qm", "destroy", fmt.Sprint(req.GetHolder().GetVmid()))
 		delete(a.vms, req.GetHolder().GetVmid())
-		return true, same(a.vms[req.GetHolder().GetVmid()], req.GetHolder())
+		return true, checkSameVM(a.vms[req.GetHolder().GetVmid()], req.GetHolder())
 	case homelabv1.Action_ACTION_DESTROY:
 		if vm == nil {
 			return true, nil
 		}
-		if err := same(vm, id); err != nil {
+		if err := checkSameVM(vm, id); err != nil {
 			return true, err
 		}
 
@@ -143,7 +143,7 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 	if vm == nil {
 		return true, errdefs.Errorf(errdefs.ErrNotFound, "no VM %d", id.GetVmid())
 	}
-	if err := same(vm, id); err != nil {
+	if err := checkSameVM(vm, id); err != nil {
 		return true, err
 	}
 
@@ -192,8 +192,8 @@ func (f *fakeFleet) unserved(vm *fakeVM) {
 	}
 }
 
-// leave removes what the cluster holds of a guest. The fleet's mutex is held.
-func (f *fakeFleet) leave(ref *homelabv1.MemberRef, change func(string, ...string)) error {
+// removeFromCluster removes what the cluster holds of a guest. The fleet's mutex is held.
+func (f *fakeFleet) removeFromCluster(ref *homelabv1.MemberRef, change func(string, ...string)) error {
 	if e := f.members[ref.GetNode()]; e != nil {
 		if e.GetId() != ref.GetEtcdId() || e.GetName() != ref.GetEtcdName() {
 			return errdefs.Errorf(errdefs.ErrRefused, "member %s is another one than %s", e.GetId(), ref.GetEtcdId())
@@ -214,7 +214,7 @@ func (f *fakeFleet) leave(ref *homelabv1.MemberRef, change func(string, ...strin
 func (a *fakeAgent) detach(req *agentv1.RunRequest, vm *fakeVM, change func(string, ...string)) error {
 	id := req.GetHolder()
 	placeholder := a.vms[id.GetVmid()]
-	if err := same(placeholder, id); err != nil {
+	if err := checkSameVM(placeholder, id); err != nil {
 		return err
 	}
 	if vm.power != homelabv1.Power_POWER_STOPPED {
@@ -225,20 +225,20 @@ func (a *fakeAgent) detach(req *agentv1.RunRequest, vm *fakeVM, change func(stri
 		placeholder = &fakeVM{id: id, name: "hl-holder-" + vm.name, power: homelabv1.Power_POWER_STOPPED, disks: map[string]string{}}
 		a.vms[id.GetVmid()] = placeholder
 	}
-	return move(req.GetDataDisks(), vm, placeholder, change)
+	return moveDisks(req.GetDataDisks(), vm, placeholder, change)
 }
 
 func (a *fakeAgent) attach(req *agentv1.RunRequest, vm *fakeVM, change func(string, ...string)) error {
 	id := req.GetHolder()
 	placeholder := a.vms[id.GetVmid()]
-	if err := same(placeholder, id); err != nil || placeholder == nil {
+	if err := checkSameVM(placeholder, id); err != nil || placeholder == nil {
 		return err
 	}
 	if len(req.GetDataDisks()) > 0 {
-		if err := same(vm, req.GetWant().GetIdentity()); err != nil {
+		if err := checkSameVM(vm, req.GetWant().GetIdentity()); err != nil {
 			return err
 		}
-		if err := move(req.GetDataDisks(), placeholder, vm, change); err != nil {
+		if err := moveDisks(req.GetDataDisks(), placeholder, vm, change); err != nil {
 			return err
 		}
 	}
@@ -250,7 +250,7 @@ func (a *fakeAgent) attach(req *agentv1.RunRequest, vm *fakeVM, change func(stri
 	return nil
 }
 
-func move(disks []*homelabv1.Disk, from, to *fakeVM, change func(string, ...string)) error {
+func moveDisks(disks []*homelabv1.Disk, from, to *fakeVM, change func(string, ...string)) error {
 	for _, d := range disks {
 		content, there := from.disks[d.GetSlot()]
 		if _, moved := to.disks[d.GetSlot()]; moved && !there {

@@ -68,7 +68,7 @@ func (s *fakeSystem) install() {
 
 func (s *fakeSystem) upToDate() bool { return s.offered == "" && s.installed == "" && !s.unfinished }
 
-func (s *fakeSystem) observed(now time.Time) *homelabv1.Packages {
+func (s *fakeSystem) observedPackages(now time.Time) *homelabv1.Packages {
 	if s.unreadable {
 		return unknownPackages()
 	}
@@ -90,8 +90,8 @@ func (s *fakeSystem) observed(now time.Time) *homelabv1.Packages {
 	return p
 }
 
-func (s *fakeSystem) inspected(now time.Time) *homelabv1.Packages {
-	p := s.observed(now)
+func (s *fakeSystem) inspectedPackages(now time.Time) *homelabv1.Packages {
+	p := s.observedPackages(now)
 	if s.offered != "" {
 		p.Names = []string{"linux-image-" + s.offered}
 		p.Versions = []string{"linux-image-" + s.offered + "=1"}
@@ -123,7 +123,7 @@ func (a *fakeAgent) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*
 	for _, want := range req.GetGuests() {
 		found := unknownPackages()
 		if vm := a.vms[want.GetIdentity().GetVmid()]; vm != nil && vm.booted {
-			found = vm.system.inspected(f.clock.now())
+			found = vm.system.inspectedPackages(f.clock.now())
 		}
 		resp.Guests[want.GetIdentity().GetGuest()] = found
 	}
@@ -133,7 +133,7 @@ func (a *fakeAgent) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*
 
 	resp.Host = &homelabv1.HostInspection{Busy: a.system.busy}
 	if req.GetHostPackages() {
-		resp.Host.Packages = a.system.inspected(f.clock.now())
+		resp.Host.Packages = a.system.inspectedPackages(f.clock.now())
 	}
 	if a.system.unfinished {
 		resp.Host.Busy = "an installation of packages on it is unfinished"
@@ -146,7 +146,7 @@ func (a *fakeAgent) carryMaintenance(req *agentv1.RunRequest, result *agentv1.St
 	install := func(s *fakeSystem) {
 		change("apt-get", "dist-upgrade")
 		s.install()
-		result.Learned.RebootNeeded = s.observed(a.f.clock.now()).GetRebootNeeded()
+		result.Learned.RebootNeeded = s.observedPackages(a.f.clock.now()).GetRebootNeeded()
 	}
 
 	switch s := req.GetStep(); s.GetAction() {
@@ -207,8 +207,8 @@ func (a *fakeAgent) switchOn() {
 	}
 }
 
-// locked calls do with the fleet's mutex held.
-func (f *fakeFleet) locked(do func()) {
+// withLock calls do with the fleet's mutex held.
+func (f *fakeFleet) withLock(do func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	do()
@@ -223,8 +223,8 @@ func (f *fakeFleet) offerKernel(names ...string) {
 	})
 }
 
-// behind returns the machines that have not installed their updates, or do not run them.
-func (f *fakeFleet) behind() (names []string) {
+// outdatedMachines returns the machines that have not installed their updates, or do not run them.
+func (f *fakeFleet) outdatedMachines() (names []string) {
 	f.eachSystem(func(name string, s *fakeSystem) {
 		if !s.upToDate() {
 			names = append(names, name)
@@ -245,8 +245,8 @@ func (f *fakeFleet) eachSystem(do func(name string, s *fakeSystem)) {
 	}
 }
 
-// rebooted returns the hosts that steps have rebooted, in that order.
-func (f *fakeFleet) rebooted() []string {
+// rebootedHosts returns the hosts that steps have rebooted, in that order.
+func (f *fakeFleet) rebootedHosts() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.reboots)
@@ -254,7 +254,7 @@ func (f *fakeFleet) rebooted() []string {
 
 // awaitSteps waits for the steps that have outlived their controller.
 func (f *fakeFleet) awaitSteps() {
-	until(f.T, "the end of all steps", func() bool {
+	waitUntil(f.T, "the end of all steps", func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		for _, a := range f.agents {

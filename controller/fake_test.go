@@ -119,17 +119,17 @@ func newFleet(t *testing.T, hosts ...string) *fakeFleet {
 func (f *fakeFleet) addHosts(hosts []string) {
 	for _, name := range hosts {
 		f.agents[name] = &fakeAgent{Agent: f.NewAgent(name), f: f, vms: map[int32]*fakeVM{}, asked: map[string]*agentv1.RunRequest{}, flight: map[string]*homelabv1.StepInFlight{}}
-		f.start(name)
+		f.startAgent(name)
 	}
 	f.T.Cleanup(func() {
 		for _, name := range hosts {
-			f.stop(name)
+			f.stopAgent(name)
 		}
 	})
 }
 
-// start serves a host's agent again, at the address it had.
-func (f *fakeFleet) start(name string) {
+// startAgent serves a host's agent again, at the address it had.
+func (f *fakeFleet) startAgent(name string) {
 	methods := []string{
 		agentv1.AgentService_Observe_FullMethodName, agentv1.AgentService_Run_FullMethodName, agentv1.AgentService_Prepare_FullMethodName,
 		agentv1.AgentService_Orphans_FullMethodName, agentv1.AgentService_ListSnapshots_FullMethodName, agentv1.AgentService_DeleteSnapshot_FullMethodName,
@@ -158,11 +158,11 @@ func (a *fakeAgent) KeepBackup(stream agentv1.AgentService_KeepBackupServer) err
 	return stream.SendAndClose(&agentv1.KeepBackupResponse{})
 }
 
-// stop ends a host's agent; its host refuses connections then.
-func (f *fakeFleet) stop(name string) { f.agents[name].Stop() }
+// stopAgent ends a host's agent; its host refuses connections then.
+func (f *fakeFleet) stopAgent(name string) { f.agents[name].Stop() }
 
-// issuing gives the fleet's controller an issuing CA, and the fleet gossip keys.
-func (f *fakeFleet) issuing() {
+// installIssuingCA gives the fleet's controller an issuing CA, and the fleet gossip keys.
+func (f *fakeFleet) installIssuingCA() {
 	ca := must(f.CA.NewIssuing("controller-1", time.Hour, time.Now()))
 	err := errors.Join(ca.Write(f.Path("issuing-ca.pem"), f.Path("issuing-ca.key")), gossip.WriteKeys(f.Path("gossip.keys"), [][]byte{gossip.NewKey()}))
 	if err != nil {
@@ -217,7 +217,7 @@ type fakeAgent struct {
 
 func yesFact() *homelabv1.Fact { return &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES} }
 func noFact() *homelabv1.Fact  { return &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO} }
-func truth(b bool) *homelabv1.Fact {
+func boolFact(b bool) *homelabv1.Fact {
 	if b {
 		return yesFact()
 	}
@@ -249,15 +249,15 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 	if f.maintains {
 		o.BootId = a.system.bootID()
 		o.TakesCloudInit = true
-		o.Packages = a.system.observed(f.clock.now())
+		o.Packages = a.system.observedPackages(f.clock.now())
 	}
 
 	for _, id := range slices.Sorted(maps.Keys(a.vms)) {
 		vm := a.vms[id]
 		o.Vms = append(o.Vms, &homelabv1.VirtualMachine{
 			Vmid: id, Name: vm.name, Uuid: vm.id.GetUuid(), Mark: vm.id.GetMark(), Power: vm.power, Readable: yesFact(), Protection: vm.protected,
-			MemoryBytes: vm.hw.GetMemoryBytes(), Cpus: vm.hw.GetCpus(), GuestAgent: truth(vm.booted && !vm.mute), Digest: "d",
-			Template: vm.template, Process: truth(vm.power != homelabv1.Power_POWER_STOPPED), Volumes: vm.volumes(), Disks: vm.dataDisks(),
+			MemoryBytes: vm.hw.GetMemoryBytes(), Cpus: vm.hw.GetCpus(), GuestAgent: boolFact(vm.booted && !vm.mute), Digest: "d",
+			Template: vm.template, Process: boolFact(vm.power != homelabv1.Power_POWER_STOPPED), Volumes: vm.volumes(), Disks: vm.dataDisks(),
 		})
 		if f.describes {
 			o.Vms[len(o.Vms)-1].Hardware = vm.hw
@@ -290,7 +290,7 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 		if vm == nil || vm.id.GetUuid() != l.GetWant().GetIdentity().GetUuid() || vm.power != homelabv1.Power_POWER_RUNNING {
 			continue
 		}
-		o.Looks = append(o.Looks, f.look(vm, l.GetCluster()))
+		o.Looks = append(o.Looks, f.probeGuest(vm, l.GetCluster()))
 	}
 
 	if a.lie != "" {
@@ -299,8 +299,8 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 	return &agentv1.ObserveResponse{Observation: o}, nil
 }
 
-// copies are what an answer may hold: it is written out when the mutex is free.
-func copies[M proto.Message](all map[string]M) []M {
+// cloneMessages are what an answer may hold: it is written out when the mutex is free.
+func cloneMessages[M proto.Message](all map[string]M) []M {
 	var list []M
 	for _, m := range all {
 		list = append(list, proto.CloneOf(m))
@@ -308,15 +308,15 @@ func copies[M proto.Message](all map[string]M) []M {
 	return list
 }
 
-// look is called with the fleet's mutex held.
-func (f *fakeFleet) look(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
+// probeGuest is called with the fleet's mutex held.
+func (f *fakeFleet) probeGuest(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 	server := vm.k3s != "" && f.members[vm.k3s] != nil
 	l := &homelabv1.GuestLook{
-		Identity: vm.id, At: timestamppb.New(f.clock.now()), Ssh: truth(vm.booted), GuestAgent: truth(vm.booted), Hostname: vm.name,
-		CloudInit: truth(vm.booted), Booted: truth(vm.booted),
+		Identity: vm.id, At: timestamppb.New(f.clock.now()), Ssh: boolFact(vm.booted), GuestAgent: boolFact(vm.booted), Hostname: vm.name,
+		CloudInit: boolFact(vm.booted), Booted: boolFact(vm.booted),
 		K3S: &homelabv1.K3SLook{
-			Looked: truth(vm.booted), ServerActive: truth(server), ServerData: truth(server),
-			AgentActive: truth(vm.k3s != "" && !server), AgentData: truth(vm.k3s != ""),
+			Looked: boolFact(vm.booted), ServerActive: boolFact(server), ServerData: boolFact(server),
+			AgentActive: boolFact(vm.k3s != "" && !server), AgentData: boolFact(vm.k3s != ""),
 		},
 	}
 
@@ -344,7 +344,7 @@ func (f *fakeFleet) look(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 		l.Addresses = []string{vm.address + "/24"}
 	}
 	if vm.booted && f.maintains {
-		l.Packages = vm.system.observed(f.clock.now())
+		l.Packages = vm.system.observedPackages(f.clock.now())
 	}
 
 	if server && cluster && f.silentLooks > 0 {
@@ -353,8 +353,8 @@ func (f *fakeFleet) look(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 		l.K3S.Nodes = &homelabv1.NodesView{Known: silent}
 		l.K3S.Etcd = &homelabv1.EtcdView{Known: silent}
 	} else if server && cluster {
-		l.K3S.Nodes = &homelabv1.NodesView{Known: yesFact(), VolumesKnown: yesFact(), Nodes: copies(f.nodes)}
-		l.K3S.Etcd = &homelabv1.EtcdView{Known: yesFact(), Members: copies(f.members), ClusterId: "c1"}
+		l.K3S.Nodes = &homelabv1.NodesView{Known: yesFact(), VolumesKnown: yesFact(), Nodes: cloneMessages(f.nodes)}
+		l.K3S.Etcd = &homelabv1.EtcdView{Known: yesFact(), Members: cloneMessages(f.members), ClusterId: "c1"}
 		l.K3S.Manifests = &homelabv1.ManifestsView{Known: yesFact(), Files: f.manifests}
 	}
 	return l
@@ -406,7 +406,7 @@ func (a *fakeAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 		f.mu.Lock()
 		e := end{err: errHostOff}
 		if !a.off && a.system.bootID() == boot {
-			e.result, e.events, e.err = a.carry(req)
+			e.result, e.events, e.err = a.executeStep(req)
 		}
 		delete(a.flight, key)
 		at := f.at // a test may replace the hook as soon as the step has ended
@@ -431,8 +431,8 @@ func (a *fakeAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 	}
 }
 
-// carry does a step, safely repeatable. The fleet's mutex is held.
-func (a *fakeAgent) carry(req *agentv1.RunRequest) (*agentv1.StepResult, []*homelabv1.Event, error) {
+// executeStep does a step, safely repeatable. The fleet's mutex is held.
+func (a *fakeAgent) executeStep(req *agentv1.RunRequest) (*agentv1.StepResult, []*homelabv1.Event, error) {
 	f := a.f
 	s := req.GetStep()
 	want := req.GetWant()

@@ -14,7 +14,7 @@ func TestEveryStartOfAControllerIsANewEpoch(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
 	for want := int64(1); want <= 3; want++ {
-		c := f.up()
+		c := f.startController()
 		got, err := c.Store.Epoch.Get(t.Context())
 		if err != nil {
 			t.Fatalf("Epoch.Get: %v", err)
@@ -26,15 +26,15 @@ func TestEveryStartOfAControllerIsANewEpoch(t *testing.T) {
 	}
 }
 
-func TestAControllerThatLostItsMemoryRecoversFromTheMarksAndDoesNothing(t *testing.T) {
+func TestControllerRecoversLostStoreFromMarksWithoutChanges(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := f.up()
+	c := f.startController()
 	c.apply(t.Context(), fleettest.Spec(3), "", true).mustFailNothing(t)
 
 	for range 3 { // runs that the agents remember and the new store will not
 		c.kill()
-		c = f.up()
+		c = f.startController()
 		c.apply(t.Context(), fleettest.Spec(3), "", true)
 	}
 
@@ -49,7 +49,7 @@ func TestAControllerThatLostItsMemoryRecoversFromTheMarksAndDoesNothing(t *testi
 		t.Fatal(err)
 	}
 
-	c = f.up()
+	c = f.startController()
 	o := c.apply(t.Context(), fleettest.Spec(3), "", true)
 	o.mustComplete(t)
 	epoch, err := c.Store.Epoch.Get(t.Context())
@@ -59,7 +59,7 @@ func TestAControllerThatLostItsMemoryRecoversFromTheMarksAndDoesNothing(t *testi
 	if epoch != 8 {
 		t.Errorf("epoch = %v, want 8", epoch)
 	}
-	f.well(3, 3)
+	f.mustBeHealthy(3, 3)
 
 	c.apply(t.Context(), fleettest.Spec(3), "", true).mustPlanNothing(t)
 
@@ -78,10 +78,10 @@ func TestAControllerThatLostItsMemoryRecoversFromTheMarksAndDoesNothing(t *testi
 	}
 }
 
-func TestAFreshControllerShowsTheAgentsInTheGossip(t *testing.T) {
+func TestFreshControllerShowsTheAgentsInTheGossip(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
-	c := f.up()
+	c := f.startController()
 	status, err := c.viewer.Status(t.Context(), &controllerv1.StatusRequest{Fresh: true})
 	if err != nil {
 		t.Fatalf("Status: %v", err)

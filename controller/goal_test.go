@@ -22,8 +22,8 @@ import (
 
 const goalID = "the-goal"
 
-// confirmed plans a goal, and returns its plan and the request that confirms exactly that plan.
-func (r *running) confirmed(t *testing.T, text []byte, op *controllerv1.Operation, destroy ...string) (*homelabv1.Plan, *controllerv1.ApplyRequest) {
+// planAndConfirm plans a goal, and returns its plan and the request that confirms exactly that plan.
+func (r *running) planAndConfirm(t *testing.T, text []byte, op *controllerv1.Operation, destroy ...string) (*homelabv1.Plan, *controllerv1.ApplyRequest) {
 	t.Helper()
 	resp, err := r.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: text, SpecName: "homelab.yaml", Operation: op, AllParts: true})
 	if err != nil {
@@ -40,22 +40,22 @@ func (r *running) confirmed(t *testing.T, text []byte, op *controllerv1.Operatio
 	}
 }
 
-// restorable returns three servers, and the confirmed request that restores them from a snapshot.
-func restorable(t *testing.T) (*fakeFleet, *running, *controllerv1.ApplyRequest) {
+// newRestorableCluster returns three servers, and the confirmed request that restores them from a snapshot.
+func newRestorableCluster(t *testing.T) (*fakeFleet, *running, *controllerv1.ApplyRequest) {
 	t.Helper()
 	f := newFleet(t, hostNames(3)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
-	c.operate(t, controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, "").did(t)
-	p, req := c.confirmed(t, fleettest.Spec(3), &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_RESTORE, Snapshot: "snapshot-0"}, "lab")
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(3), "", true).mustBeComplete(t)
+	c.runOperation(t, controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, "").mustBeComplete(t)
+	p, req := c.planAndConfirm(t, fleettest.Spec(3), &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_RESTORE, Snapshot: "snapshot-0"}, "lab")
 	if steps := p.GetNext().GetPreview().GetSteps(); len(steps) > 0 {
 		t.Fatalf("a plain restore announces more: %v", steps)
 	}
 	return f, c, req
 }
 
-// before calls do once, before the first step of an action.
-func (f *fakeFleet) before(a homelabv1.Action, do func()) {
+// beforeFirstStep calls do once, before the first step of an action.
+func (f *fakeFleet) beforeFirstStep(a homelabv1.Action, do func()) {
 	var once sync.Once
 	f.at = func(when, _ string, s *homelabv1.Step) {
 		if when == "before" && s.GetAction() == a {
@@ -64,7 +64,7 @@ func (f *fakeFleet) before(a homelabv1.Action, do func()) {
 	}
 }
 
-func (f *fakeFleet) ran(verb string) bool {
+func (f *fakeFleet) hasRunStep(verb string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.ContainsFunc(f.steps, func(id string) bool { return strings.HasPrefix(id, verb+"/") })
@@ -90,18 +90,18 @@ func (r *running) betweenParts(do func()) {
 	}
 }
 
-func TestARestoreContinuesWithoutItsCallerAndCanBeFollowed(t *testing.T) {
+func TestRestoreContinuesWithoutItsCallerAndCanBeFollowed(t *testing.T) {
 	t.Parallel()
-	f, c, req := restorable(t)
+	f, c, req := newRestorableCluster(t)
 	call, disconnect := context.WithCancel(t.Context())
 	defer disconnect()
 	followed := make(chan struct{})
-	f.before(homelabv1.Action_ACTION_HALT, func() {
+	f.beforeFirstStep(homelabv1.Action_ACTION_HALT, func() {
 		disconnect()
 		<-followed
 	})
 
-	if o := c.ask(call, req); o.summary != nil {
+	if o := c.sendApply(call, req); o.summary != nil {
 		t.Fatalf("the caller saw the end: %v", o.summary)
 	}
 
@@ -126,7 +126,7 @@ func TestARestoreContinuesWithoutItsCallerAndCanBeFollowed(t *testing.T) {
 	if want := []string{"restore snapshot-0: done the-goal", "restore snapshot-0, part 2: done the-goal"}; !slices.Equal(ended, want) {
 		t.Errorf("followed runs = %q, want %q", ended, want)
 	}
-	if !f.ran("restore") {
+	if !f.hasRunStep("restore") {
 		t.Error("no restore step was sent, want one")
 	}
 	if len(f.members) != 3 {
@@ -137,58 +137,58 @@ func TestARestoreContinuesWithoutItsCallerAndCanBeFollowed(t *testing.T) {
 	}
 }
 
-func TestAnOldHlctlGetsOnePartForEachRequest(t *testing.T) {
+func TestOldHlctlGetsOnePhasePerRequest(t *testing.T) {
 	t.Parallel()
-	f, c, req := restorable(t)
+	f, c, req := newRestorableCluster(t)
 	planned := must(c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: req.GetSpec(), Operation: req.GetOperation()})).GetPlan()
 	req.AllParts = false
 	req.GoalId = ""
 	req.Digest = planned.GetDigest()
 
-	c.ask(t.Context(), req).did(t)
+	c.sendApply(t.Context(), req).mustBeComplete(t)
 	if planned.GetNext() != nil {
 		t.Fatalf("planned.Next = %v, want nil", planned.GetNext())
 	}
-	if f.ran("restore") {
+	if f.hasRunStep("restore") {
 		t.Fatal("the restore step was sent, want none")
 	}
 
-	c.apply(t.Context(), req.GetSpec(), "", true).did(t)
-	if what := c.listed(t)[0].GetWhat(); what != "restore snapshot-0, part 2" {
+	c.apply(t.Context(), req.GetSpec(), "", true).mustBeComplete(t)
+	if what := c.listRuns(t)[0].GetWhat(); what != "restore snapshot-0, part 2" {
 		t.Errorf("what = %q, want %q", what, "restore snapshot-0, part 2")
 	}
-	if !f.ran("restore") {
+	if !f.hasRunStep("restore") {
 		t.Error("no restore step was sent, want one")
 	}
 }
 
 func TestStopGoalStartsNoNewStep(t *testing.T) {
 	t.Parallel()
-	f, c, req := restorable(t)
-	f.before(homelabv1.Action_ACTION_SNAPSHOT, func() {
+	f, c, req := newRestorableCluster(t)
+	f.beforeFirstStep(homelabv1.Action_ACTION_SNAPSHOT, func() {
 		if !c.stopGoal(t) {
 			t.Error("the goal was not found")
 		}
 	})
-	c.ask(t.Context(), req)
-	run := c.listed(t)[0]
+	c.sendApply(t.Context(), req)
+	run := c.listRuns(t)[0]
 	if run.GetState() != store.StateInterrupted {
 		t.Errorf("run.State = %v, want %v", run.GetState(), store.StateInterrupted)
 	}
 	if run.GetNextRun() != 0 {
 		t.Errorf("run.NextRun = %v, want 0", run.GetNextRun())
 	}
-	if f.ran("halt") {
+	if f.hasRunStep("halt") {
 		t.Error("the halt step was sent, want none")
 	}
 }
 
 func TestStopGoalBetweenThePartsAndTheSameCommandContinues(t *testing.T) {
 	t.Parallel()
-	f, c, req := restorable(t)
+	f, c, req := newRestorableCluster(t)
 	c.betweenParts(func() { c.stopGoal(t) })
-	o := c.ask(t.Context(), req)
-	run := c.listed(t)[0]
+	o := c.sendApply(t.Context(), req)
+	run := c.listRuns(t)[0]
 	if o.err == nil {
 		t.Fatal("got no error, want one")
 	}
@@ -198,7 +198,7 @@ func TestStopGoalBetweenThePartsAndTheSameCommandContinues(t *testing.T) {
 	if !strings.HasSuffix(run.GetWhat(), "part 2") {
 		t.Fatalf("run.What = %q, want it to end with %q", run.GetWhat(), "part 2")
 	}
-	if f.ran("restore") {
+	if f.hasRunStep("restore") {
 		t.Fatal("the restore step was sent, want none")
 	}
 
@@ -209,15 +209,15 @@ func TestStopGoalBetweenThePartsAndTheSameCommandContinues(t *testing.T) {
 	expect.Contains(t, again.GetNotes()[0].GetText(), "was interrupted and is resumed")
 }
 
-func TestAStopThatOvertakesItsGoalStopsIt(t *testing.T) {
+func TestStopThatOvertakesItsGoalStopsIt(t *testing.T) {
 	t.Parallel()
-	f, c, req := restorable(t)
+	f, c, req := newRestorableCluster(t)
 	if c.stopGoal(t) {
 		t.Error("there is no goal yet")
 	}
-	o := c.ask(t.Context(), req)
+	o := c.sendApply(t.Context(), req)
 	expect.Error(t, o.err, errdefs.ErrRefused)
-	if f.ran("check") {
+	if f.hasRunStep("check") {
 		t.Error("the check step was sent, want none")
 	}
 	if _, err := c.viewer.StopGoal(t.Context(), &controllerv1.StopGoalRequest{GoalId: goalID}); !errors.Is(err, errdefs.ErrDenied) {
@@ -225,39 +225,39 @@ func TestAStopThatOvertakesItsGoalStopsIt(t *testing.T) {
 	}
 }
 
-func TestNoOtherRunComesBetweenTheParts(t *testing.T) {
+func TestGoalPhasesAreNotInterleavedWithOtherRuns(t *testing.T) {
 	t.Parallel()
-	_, c, req := restorable(t)
+	_, c, req := newRestorableCluster(t)
 	var other error
 	c.betweenParts(func() { other = c.apply(t.Context(), req.GetSpec(), "", true).err })
-	c.ask(t.Context(), req).did(t)
+	c.sendApply(t.Context(), req).mustBeComplete(t)
 	if !errors.Is(other, errdefs.ErrBusy) {
 		t.Errorf("another apply: %v", other)
 	}
 }
 
-func TestAShutdownEndsAGoalAndTheNextApplyFinishesIt(t *testing.T) {
+func TestShutdownEndsAGoalAndTheNextApplyFinishesIt(t *testing.T) {
 	t.Parallel()
-	f, c, req := restorable(t)
+	f, c, req := newRestorableCluster(t)
 	c.betweenParts(c.reconciler.Shutdown)
-	c.ask(t.Context(), req)
+	c.sendApply(t.Context(), req)
 	c.kill()
-	c = f.up()
-	if run := c.listed(t)[0]; run.GetState() != store.StateInterrupted {
+	c = f.startController()
+	if run := c.listRuns(t)[0]; run.GetState() != store.StateInterrupted {
 		t.Fatalf("run.State = %v, want %v", run.GetState(), store.StateInterrupted)
 	}
-	if f.ran("restore") {
+	if f.hasRunStep("restore") {
 		t.Fatal("the restore step was sent, want none")
 	}
-	c.apply(t.Context(), req.GetSpec(), "", true).did(t)
-	if !f.ran("restore") {
+	c.apply(t.Context(), req.GetSpec(), "", true).mustBeComplete(t)
+	if !f.hasRunStep("restore") {
 		t.Errorf("steps = %v, want a restore", f.steps)
 	}
 }
 
-func TestAFailedPartIsTheLast(t *testing.T) {
+func TestFailedPhaseEndsTheGoal(t *testing.T) {
 	t.Parallel()
-	f, c, req := restorable(t)
+	f, c, req := newRestorableCluster(t)
 	f.fail = func(s *homelabv1.Step) error {
 		if s.GetId() == "clean/pve2/k3s-2" {
 			return errdefs.Errorf(errdefs.ErrRefused, "read-only file system")
@@ -265,8 +265,8 @@ func TestAFailedPartIsTheLast(t *testing.T) {
 		return nil
 	}
 
-	o := c.ask(t.Context(), req)
-	run := c.listed(t)[0]
+	o := c.sendApply(t.Context(), req)
+	run := c.listRuns(t)[0]
 	if o.summary.GetFailed() != 1 {
 		t.Errorf("failed steps = %v, want 1", o.summary.GetFailed())
 	}
@@ -278,11 +278,11 @@ func TestAFailedPartIsTheLast(t *testing.T) {
 	}
 }
 
-func TestANewClusterIsOneRequest(t *testing.T) {
+func TestNewClusterIsOneRequest(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(3), "", true).mustBeComplete(t)
 	f.mu.Lock()
 	for _, a := range f.agents {
 		clear(a.vms)
@@ -291,27 +291,27 @@ func TestANewClusterIsOneRequest(t *testing.T) {
 	clear(f.members)
 	f.inits = 0
 	f.mu.Unlock()
-	_, req := c.confirmed(t, fleettest.Spec(3), &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FORGET_CLUSTER}, "lab")
-	c.ask(t.Context(), req).did(t)
-	f.well(3, 3)
+	_, req := c.planAndConfirm(t, fleettest.Spec(3), &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FORGET_CLUSTER}, "lab")
+	c.sendApply(t.Context(), req).mustBeComplete(t)
+	f.mustBeHealthy(3, 3)
 }
 
-// renamable returns three servers and an agent, and a Spec that renames k3s-2.
-func renamable(t *testing.T) (*fakeFleet, *running, []byte) {
+// newRenamableCluster returns three servers and an agent, and a Spec that renames k3s-2.
+func newRenamableCluster(t *testing.T) (*fakeFleet, *running, []byte) {
 	t.Helper()
 	f := newFleet(t, hostNames(4)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(4), "", true).mustBeComplete(t)
 	f.steps = nil
 	return f, c, bytes.Replace(fleettest.Spec(4), []byte("  k3s-2:\n"), []byte("  second:\n    was: k3s-2\n"), 1)
 }
 
-func TestARenameAloneIsOneRun(t *testing.T) {
+func TestRenameAloneIsOneRun(t *testing.T) {
 	t.Parallel()
-	_, c, renamed := renamable(t)
-	p, req := c.confirmed(t, renamed, nil)
-	c.ask(t.Context(), req).did(t)
-	runs := c.listed(t)
+	_, c, renamed := newRenamableCluster(t)
+	p, req := c.planAndConfirm(t, renamed, nil)
+	c.sendApply(t.Context(), req).mustBeComplete(t)
+	runs := c.listRuns(t)
 	if got := p.GetNext().GetPreview().GetSteps(); len(got) > 0 {
 		t.Errorf("Next.Preview.Steps = %v, want none", got)
 	}
@@ -325,13 +325,13 @@ func TestARenameAloneIsOneRun(t *testing.T) {
 
 func TestStepsAfterARenameAreShownAndRunThoughAnotherHostIsOff(t *testing.T) {
 	t.Parallel()
-	f, c, renamed := renamable(t)
-	f.stopped()
-	f.stop("pve4")
+	f, c, renamed := newRenamableCluster(t)
+	f.stopSecondServer()
+	f.stopAgent("pve4")
 
-	p, req := c.confirmed(t, renamed, nil)
+	p, req := c.planAndConfirm(t, renamed, nil)
 	shown := stepIDs(outcome{plan: p.GetNext().GetPreview()})
-	o := c.ask(t.Context(), req)
+	o := c.sendApply(t.Context(), req)
 	o.mustRun(t)
 	if want := "start/pve2/second"; !slices.Contains(shown, want) {
 		t.Errorf("shown = %v, want %v among them", shown, want)
@@ -344,37 +344,37 @@ func TestStepsAfterARenameAreShownAndRunThoughAnotherHostIsOff(t *testing.T) {
 	}
 }
 
-func TestASecondPartThatChangesBeforeTheStartIsShownFirst(t *testing.T) {
+func TestSecondPhaseThatChangesBeforeTheStartIsShownFirst(t *testing.T) {
 	t.Parallel()
-	f, c, renamed := renamable(t)
-	_, req := c.confirmed(t, renamed, nil)
-	f.stopped()
+	f, c, renamed := newRenamableCluster(t)
+	_, req := c.planAndConfirm(t, renamed, nil)
+	f.stopSecondServer()
 	req.Yes = true
-	if o := c.ask(t.Context(), req); len(o.changed.GetNext().GetPreview().GetSteps()) == 0 {
+	if o := c.sendApply(t.Context(), req); len(o.changed.GetNext().GetPreview().GetSteps()) == 0 {
 		t.Error("changed.Next.Preview.Steps is empty, want at least one")
 	}
-	if f.ran("adopt") {
+	if f.hasRunStep("adopt") {
 		t.Error("the adopt step was sent, want none")
 	}
 }
 
-func TestASecondPartDestroysNothingThatWasNotShown(t *testing.T) {
+func TestSecondPhaseDestroysOnlyWhatWasShown(t *testing.T) {
 	t.Parallel()
-	f, c, renamed := renamable(t)
-	_, req := c.confirmed(t, renamed, nil)
+	f, c, renamed := newRenamableCluster(t)
+	_, req := c.planAndConfirm(t, renamed, nil)
 	req.Yes = true
-	f.before(homelabv1.Action_ACTION_ADOPT, func() {
+	f.beforeFirstStep(homelabv1.Action_ACTION_ADOPT, func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.powerOff(f.agents["pve3"].vms[203])
 	})
 
-	o := c.ask(t.Context(), req)
+	o := c.sendApply(t.Context(), req)
 	expect.Error(t, o.err, errdefs.ErrRefused, "destroy k3s-3")
 	if got, want := o.err.Error(), "hlctl apply -f homelab.yaml"; !strings.HasSuffix(got, want) {
 		t.Errorf("error = %q, want it to end with %q", got, want)
 	}
-	run := c.listed(t)[0]
+	run := c.listRuns(t)[0]
 	if want := []string{"adopt/pve2/second"}; !slices.Equal(f.steps, want) {
 		t.Errorf("steps = %v, want %v", f.steps, want)
 	}
@@ -395,14 +395,14 @@ func TestOutdatedGuestsFollowAnInterruptedRecreationInTheSameRequest(t *testing.
 		}
 		return nil
 	}
-	c.operate(t, opRecreateOutdated, "")
+	c.runOperation(t, opRecreateOutdated, "")
 	f.fail = nil
-	p, req := c.confirmed(t, nil, &controllerv1.Operation{Kind: opRecreateOutdated})
+	p, req := c.planAndConfirm(t, nil, &controllerv1.Operation{Kind: opRecreateOutdated})
 	if got := p.GetNext().GetRecreates(); !slices.Equal(got, []string{"k3s-2", "k3s-3"}) {
 		t.Errorf("announced %v", got)
 	}
-	c.ask(t.Context(), req).did(t)
-	if got := c.outdated(t); len(got) != 0 {
+	c.sendApply(t.Context(), req).mustBeComplete(t)
+	if got := c.outdatedGuests(t); len(got) != 0 {
 		t.Errorf("outdated are %v", got)
 	}
 }

@@ -28,24 +28,24 @@ func (r *running) mustHaveNoGoal(t *testing.T) {
 // failedUpdate returns a controller that has restarted after the download for pve1 has failed.
 func failedUpdate(t *testing.T, text []byte) (*fakeFleet, *running) {
 	t.Helper()
-	f, c := maintainable(t, text)
+	f, c := newUpdatableFleet(t, text)
 	f.offerKernel("pve1")
 	f.failAt(homelabv1.Action_ACTION_HOST_DOWNLOAD)
-	c.ask(t.Context(), updateOfAll())
+	c.sendApply(t.Context(), updateOfAll())
 	f.fail = nil
 	c.kill()
-	return f, f.up()
+	return f, f.startController()
 }
 
-func TestAFailedGoalIsReportedUntilItIsFinishedAndStopsNeitherHealNorSnapshots(t *testing.T) {
+func TestFailedGoalIsReportedUntilItIsFinishedAndStopsNeitherHealNorSnapshots(t *testing.T) {
 	t.Parallel()
 	f, c := failedUpdate(t, append(fleettest.Spec(3), "heal: auto\n"...))
 
 	f.clock.advance(day)
 	c.reconcileOnce(t)
-	f.locked(func() { f.powerOff(f.agents["pve3"].vms[203]) })
+	f.withLock(func() { f.powerOff(f.agents["pve3"].vms[203]) })
 	c.reconcileOnce(t)
-	runs := c.listed(t)
+	runs := c.listRuns(t)
 	if runs[0].GetBy() != reconcile.ByHeal {
 		t.Errorf("runs[0].By = %v, want %v", runs[0].GetBy(), reconcile.ByHeal)
 	}
@@ -54,13 +54,13 @@ func TestAFailedGoalIsReportedUntilItIsFinishedAndStopsNeitherHealNorSnapshots(t
 	}
 
 	f.offerKernel("k3s-2")
-	c.ask(t.Context(), updateOf("k3s-2")).did(t) // another goal, which leaves pve1 out
+	c.sendApply(t.Context(), updateOf("k3s-2")).mustBeComplete(t) // another goal, which leaves pve1 out
 	if ids := c.problems(t); !slices.Contains(ids, "goal-failed") {
 		t.Errorf("problems = %v, want goal-failed", ids)
 	}
 	f.mustBeBehind("pve1")
 
-	c.ask(t.Context(), updateOfAll()).did(t)
+	c.sendApply(t.Context(), updateOfAll()).mustBeComplete(t)
 	c.mustHaveNoGoal(t)
 }
 
@@ -76,23 +76,23 @@ func TestWindowsWaitUntilAFailedGoalIsDismissed(t *testing.T) {
 	f.mustBeBehind("pve1")
 }
 
-func TestAnUpdateThatFindsTheWorkDoneSettlesAFailedGoal(t *testing.T) {
+func TestUpdateThatFindsTheWorkDoneSettlesAFailedGoal(t *testing.T) {
 	t.Parallel()
 	f, c := failedUpdate(t, webSpec())
-	f.locked(func() { f.agents["pve1"].system.offered = "" })
-	c.ask(t.Context(), updateOfAll())
+	f.withLock(func() { f.agents["pve1"].system.offered = "" })
+	c.sendApply(t.Context(), updateOfAll())
 	c.mustHaveNoGoal(t)
 }
 
-func TestAPauseEndsAGoalEvenIfItIsOverBeforeTheRunningStep(t *testing.T) {
+func TestPauseEndsAGoalEvenIfItIsOverBeforeTheRunningStep(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("pve1", "pve2")
-	f.before(homelabv1.Action_ACTION_HOST_DOWNLOAD, func() {
+	f.beforeFirstStep(homelabv1.Action_ACTION_HOST_DOWNLOAD, func() {
 		c.pauseNow(t, "")
 		c.resumeNow(t, "")
 	})
-	o := c.ask(t.Context(), updateOfAll())
+	o := c.sendApply(t.Context(), updateOfAll())
 	if o.summary.GetSkipped() == 0 {
 		t.Error("skipped = 0, want at least 1")
 	}
@@ -103,14 +103,14 @@ func TestAPauseEndsAGoalEvenIfItIsOverBeforeTheRunningStep(t *testing.T) {
 	f.mustBeBehind("pve1", "pve2")
 }
 
-func TestAPauseEndsTheWaitForAHost(t *testing.T) {
+func TestPauseEndsTheWaitForAHost(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("pve1", "pve2")
-	f.locked(func() { f.agents["pve1"].staysOff = true })
+	f.withLock(func() { f.agents["pve1"].staysOff = true })
 	f.whileWaiting = sync.OnceFunc(func() { c.pauseNow(t, "") })
 	began := c.Now()
-	c.ask(t.Context(), updateOfAll())
+	c.sendApply(t.Context(), updateOfAll())
 	if waited := c.Now().Sub(began); waited >= c.engine.Timing.HostReboot {
 		t.Errorf("it has waited for %s", waited)
 	}
@@ -128,18 +128,18 @@ func TestOnlyAPersonsPauseEndsAnInterruptedUpdate(t *testing.T) {
 		if (len(resp.GetEnded()) == 0) != keeps {
 			t.Errorf("keeps goals %t: ended goals = %v, want some only if goals are not kept", keeps, resp.GetEnded())
 		}
-		if (len(f.rebooted()) > 0) != keeps {
-			t.Errorf("keeps goals %t: rebooted = %v, want a reboot only if goals are kept", keeps, f.rebooted())
+		if (len(f.rebootedHosts()) > 0) != keeps {
+			t.Errorf("keeps goals %t: rebooted = %v, want a reboot only if goals are kept", keeps, f.rebootedHosts())
 		}
 	}
 }
 
 func TestHealRepairsBesideAWaitingUpdate(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, append(webSpec(), "heal: auto\n"...))
+	f, c := newUpdatableFleet(t, append(webSpec(), "heal: auto\n"...))
 	f.offerKernel("pve1")
-	c = f.killedAt(t, c, updateOf("pve1"), "after host_download/pve1")
-	f.locked(func() {
+	c = f.runAndKillAt(t, c, updateOf("pve1"), "after host_download/pve1")
+	f.withLock(func() {
 		f.agents["pve1"].switchOff()
 		f.powerOff(f.agents["pve3"].vms[213])
 	})
@@ -151,7 +151,7 @@ func TestHealRepairsBesideAWaitingUpdate(t *testing.T) {
 		f.clock.advance(time.Minute)
 		c.reconcileOnce(t)
 	}
-	if run := c.listed(t)[0]; run.GetBy() != reconcile.ByHeal {
+	if run := c.listRuns(t)[0]; run.GetBy() != reconcile.ByHeal {
 		t.Errorf("run.By = %v, want %v", run.GetBy(), reconcile.ByHeal)
 	}
 	if c.saysHealWaits(t) {

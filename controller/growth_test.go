@@ -48,11 +48,11 @@ func measureGrowth(t *testing.T, hosts int) (got fleetCost) {
 	f.apart = true
 	f.takesBackups = true
 	for _, name := range names {
-		f.stop(name)
-		f.start(name)
+		f.stopAgent(name)
+		f.startAgent(name)
 	}
 
-	c := f.up()
+	c := f.startController()
 	text := largeSpec(hosts, 10)
 	apply := func() (wall, cpu time.Duration) {
 		t.Helper()
@@ -99,7 +99,7 @@ func measureGrowth(t *testing.T, hosts int) (got fleetCost) {
 	c.Controller = nil
 	got.memory = max(with-heap(), 0)
 	for _, name := range names {
-		f.stop(name)
+		f.stopAgent(name)
 	}
 	return got
 }

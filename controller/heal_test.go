@@ -15,13 +15,13 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
-// healing is withDisk with heal: auto.
-func healing() []byte {
+// specWithAutoHeal is withDisk with heal: auto.
+func specWithAutoHeal() []byte {
 	return []byte(strings.Replace(string(withDisk()), "name: lab\n", "name: lab\nheal: auto\n", 1))
 }
 
-// until polls, and fails the test when what is waited for does not come.
-func until(t *testing.T, what string, is func() bool) {
+// waitUntil polls, and fails the test when what is waited for does not come.
+func waitUntil(t *testing.T, what string, is func() bool) {
 	t.Helper()
 	for end := time.Now().Add(20 * time.Second); !is(); {
 		if time.Now().After(end) || !sleep.For(t.Context(), 5*time.Millisecond) {
@@ -30,7 +30,7 @@ func until(t *testing.T, what string, is func() bool) {
 	}
 }
 
-func (r *running) listed(t *testing.T) []*controllerv1.RunRecord {
+func (r *running) listRuns(t *testing.T) []*controllerv1.RunRecord {
 	t.Helper()
 	list, err := r.client.ListRuns(t.Context(), &controllerv1.ListRunsRequest{})
 	if err != nil {
@@ -39,7 +39,7 @@ func (r *running) listed(t *testing.T) []*controllerv1.RunRecord {
 	return list.GetRuns()
 }
 
-func TestAControllerThatMayHealBeginsARunByItself(t *testing.T) {
+func TestControllerThatMayHealBeginsARunByItself(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	// A probe that was under way when all was paused begins a run that finds it so, and
@@ -50,33 +50,33 @@ func TestAControllerThatMayHealBeginsARunByItself(t *testing.T) {
 		c.engine.Timing.HealRetry = 20 * time.Millisecond
 	}
 
-	c := f.up()
-	c.apply(t.Context(), healing(), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), specWithAutoHeal(), "", true).mustBeComplete(t)
 	f.mu.Lock()
 	f.agents["pve2"].vms[202].disks["scsi1"] = "the photos"
 	f.mu.Unlock()
-	before := c.guest(t, "k3s-2")
+	before := c.guestRecord(t, "k3s-2")
 
 	paused := c.pauseNow(t, "not now")
-	f.stopped()
-	until(t, "seen", func() bool { _, now := c.story(t, "k3s-2"); return now.GetSignal() == "stopped" })
-	if runs := c.listed(t); len(runs) != 1 {
+	f.stopSecondServer()
+	waitUntil(t, "seen", func() bool { _, now := c.whyEvents(t, "k3s-2"); return now.GetSignal() == "stopped" })
+	if runs := c.listRuns(t); len(runs) != 1 {
 		t.Fatalf("a run while paused (%s): %v", paused, runs)
 	}
 
 	c.resumeNow(t, "")
-	until(t, "healed", func() bool { runs := c.listed(t); return len(runs) > 1 && runs[0].GetState() != "running" })
-	run := c.listed(t)[0]
+	waitUntil(t, "healed", func() bool { runs := c.listRuns(t); return len(runs) > 1 && runs[0].GetState() != "running" })
+	run := c.listRuns(t)[0]
 	if run.GetBy() != reconcile.ByHeal {
 		t.Fatalf("run.By = %v, want %v", run.GetBy(), reconcile.ByHeal)
 	}
 	if run.GetState() != "done" {
 		t.Fatalf("run.State = %q, want done", run.GetState())
 	}
-	f.well(3, 3)
-	f.mustBeRecreated(before, c.guest(t, "k3s-2"))
+	f.mustBeHealthy(3, 3)
+	f.mustBeRecreated(before, c.guestRecord(t, "k3s-2"))
 
-	entries, _ := c.story(t, "k3s-2")
+	entries, _ := c.whyEvents(t, "k3s-2")
 	inOrder(t, entries, "seen unwell (stopped)", "planned run 2 by heal: ", "seen healthy")
 	text, err := c.ChooseSpec(t.Context())
 	if err != nil {
@@ -104,9 +104,9 @@ func TestHealingRestsAfterARunThatFailed(t *testing.T) {
 		}
 	}
 
-	c := f.up()
+	c := f.startController()
 	text := []byte(strings.Replace(string(fleettest.Spec(1)), "name: lab\n", "name: lab\nheal: auto\n", 1))
-	c.apply(t.Context(), text, "", true).did(t)
+	c.apply(t.Context(), text, "", true).mustBeComplete(t)
 	round := func() {
 		sp := must(c.LastSpec(t.Context()))
 		w, err := c.Look(t.Context(), sp, true, true)
@@ -118,7 +118,7 @@ func TestHealingRestsAfterARunThatFailed(t *testing.T) {
 	}
 
 	round()
-	runs := c.listed(t)
+	runs := c.listRuns(t)
 	if len(runs) != 2 {
 		t.Fatalf("runs = %v, want 2 of them", runs)
 	}
@@ -130,13 +130,13 @@ func TestHealingRestsAfterARunThatFailed(t *testing.T) {
 	}
 
 	round()
-	if runs := c.listed(t); len(runs) != 2 {
+	if runs := c.listRuns(t); len(runs) != 2 {
 		t.Errorf("it did not rest: %v", runs)
 	}
 
 	later.Store(int64(c.engine.Timing.HealRetry + time.Second))
 	round()
-	if runs := c.listed(t); len(runs) != 3 {
+	if runs := c.listRuns(t); len(runs) != 3 {
 		t.Errorf("it did not try again: %v", runs)
 	}
 
@@ -147,7 +147,7 @@ func TestHealingRestsAfterARunThatFailed(t *testing.T) {
 	defer lock.Unlock()
 	later.Store(int64(3 * c.engine.Timing.HealRetry))
 	round()
-	if runs := c.listed(t); len(runs) != 3 {
+	if runs := c.listRuns(t); len(runs) != 3 {
 		t.Errorf("beside another run: %v", runs)
 	}
 }

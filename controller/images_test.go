@@ -26,13 +26,13 @@ var (
 	newDigest = strings.Repeat("2e", 32)
 )
 
-// moving is specOf with an image at an address of which nothing is said.
-func moving(n int) []byte {
+// specWithUnpinnedImage is specOf with an image at an address of which nothing is said.
+func specWithUnpinnedImage(n int) []byte {
 	return bytes.Replace(fleettest.Spec(n), []byte(`{url: "file:///var/lib/homelab/noble.img", sha256: `+strings.Repeat("b", 64)+`}`), []byte(`{url: "http://images.lan/noble.img"}`), 1)
 }
 
-// fetches are the requests of the latest fetch steps, by host.
-func (f *fakeFleet) fetches() map[string]*agentv1.RunRequest {
+// fetchRequests are the requests of the latest fetch steps, by host.
+func (f *fakeFleet) fetchRequests() map[string]*agentv1.RunRequest {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	all := make(map[string]*agentv1.RunRequest)
@@ -46,24 +46,24 @@ func (f *fakeFleet) fetches() map[string]*agentv1.RunRequest {
 	return all
 }
 
-func (r *running) images(t *testing.T, kind controllerv1.OperationKind, newest bool) outcome {
+func (r *running) runImageOperation(t *testing.T, kind controllerv1.OperationKind, newest bool) outcome {
 	t.Helper()
-	return r.ask(t.Context(), &controllerv1.ApplyRequest{Operation: &controllerv1.Operation{Kind: kind, Newest: newest}, Yes: true})
+	return r.sendApply(t.Context(), &controllerv1.ApplyRequest{Operation: &controllerv1.Operation{Kind: kind, Newest: newest}, Yes: true})
 }
 
-func TestANameStandsForOneDigestInTheWholeFleet(t *testing.T) {
+func TestImageNameHasOneDigestAcrossTheFleet(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	f.source = oldDigest
-	c := f.up()
+	c := f.startController()
 
-	c.apply(t.Context(), moving(3), "", true).did(t)
+	c.apply(t.Context(), specWithUnpinnedImage(3), "", true).mustBeComplete(t)
 	if f.read != 1 {
 		t.Errorf("the source was read %d times", f.read)
 	}
 
 	readers := 0
-	for host, req := range f.fetches() {
+	for host, req := range f.fetchRequests() {
 		if req.GetWan() && req.GetImage().GetSha256() == "" {
 			readers++
 			continue
@@ -84,8 +84,8 @@ func TestANameStandsForOneDigestInTheWholeFleet(t *testing.T) {
 
 	// The address has another file now. A new host gets the one that the name stands for.
 	f.source = newDigest
-	c.apply(t.Context(), moving(4), "", true).did(t)
-	req := f.fetches()["pve4"]
+	c.apply(t.Context(), specWithUnpinnedImage(4), "", true).mustBeComplete(t)
+	req := f.fetchRequests()["pve4"]
 	if req.GetImage().GetSha256() != oldDigest {
 		t.Errorf("req.Image.Sha256 = %v, want %v", req.GetImage().GetSha256(), oldDigest)
 	}
@@ -120,15 +120,15 @@ func TestNewestResolvesANameAnewAndLeavesGuestsAsTheyAre(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.source = oldDigest
-	c := f.up()
-	c.apply(t.Context(), moving(3), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), specWithUnpinnedImage(3), "", true).mustBeComplete(t)
 	before, err := c.Store.Guests.All(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	f.source = newDigest
-	c.images(t, controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, true).did(t)
+	c.runImageOperation(t, controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, true).mustBeComplete(t)
 	images, err := c.Store.Images.All(t.Context(), store.FirstSpec)
 	if err != nil {
 		t.Fatalf("Images.All: %v", err)
@@ -146,7 +146,7 @@ func TestNewestResolvesANameAnewAndLeavesGuestsAsTheyAre(t *testing.T) {
 	if after["k3s-1"].Generation != before["k3s-1"].Generation {
 		t.Errorf("after[k3s-1].Generation = %v, want %v", after["k3s-1"].Generation, before["k3s-1"].Generation)
 	}
-	if o := c.apply(t.Context(), moving(3), "", true); len(o.plan.GetSteps()) != 0 {
+	if o := c.apply(t.Context(), specWithUnpinnedImage(3), "", true); len(o.plan.GetSteps()) != 0 {
 		t.Errorf("apply does something: %v", o.plan)
 	}
 
@@ -154,13 +154,13 @@ func TestNewestResolvesANameAnewAndLeavesGuestsAsTheyAre(t *testing.T) {
 	f.mu.Lock()
 	f.agents["pve3"].vms[203].power = homelabv1.Power_POWER_STOPPED
 	f.mu.Unlock()
-	c.apply(t.Context(), moving(3), "", true).did(t)
+	c.apply(t.Context(), specWithUnpinnedImage(3), "", true).mustBeComplete(t)
 	if req := f.agents["pve3"].asked["create/pve3/k3s-3"]; req.GetWant().GetImage().GetSha256() != oldDigest {
 		t.Errorf("recreated from %v", req.GetWant().GetImage())
 	}
 
 	// Both are needed now, so nothing is pruned.
-	if o := c.images(t, controllerv1.OperationKind_OPERATION_KIND_PRUNE_IMAGES, false); len(o.plan.GetSteps()) != 0 {
+	if o := c.runImageOperation(t, controllerv1.OperationKind_OPERATION_KIND_PRUNE_IMAGES, false); len(o.plan.GetSteps()) != 0 {
 		t.Errorf("pruned: %v", o.plan)
 	}
 }
@@ -170,16 +170,16 @@ func outdatedFleet(t *testing.T) (*fakeFleet, *running) {
 	t.Helper()
 	f := newFleet(t, hostNames(3)...)
 	f.source = oldDigest
-	c := f.up()
-	c.apply(t.Context(), moving(3), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), specWithUnpinnedImage(3), "", true).mustBeComplete(t)
 	f.source = newDigest
-	c.images(t, controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, true).did(t)
+	c.runImageOperation(t, controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, true).mustBeComplete(t)
 	f.steps = nil
 	return f, c
 }
 
-// outdated are the guests that status shows as waiting for a new system disk.
-func (r *running) outdated(t *testing.T) (names []string) {
+// outdatedGuests are the guests that status shows as waiting for a new system disk.
+func (r *running) outdatedGuests(t *testing.T) (names []string) {
 	t.Helper()
 	status, err := r.viewer.Status(t.Context(), &controllerv1.StatusRequest{Fresh: true, Looks: true})
 	if err != nil {
@@ -196,18 +196,18 @@ func (r *running) outdated(t *testing.T) (names []string) {
 func TestOutdatedGuestsAreRecreatedOneAfterTheOther(t *testing.T) {
 	t.Parallel()
 	f, c := outdatedFleet(t)
-	if got := c.outdated(t); len(got) != 3 {
+	if got := c.outdatedGuests(t); len(got) != 3 {
 		t.Errorf("before: outdated are %v", got)
 	}
 
-	c.operate(t, opRecreateOutdated, "k3s-2").did(t) // tried on one first
-	if got := c.outdated(t); !slices.Equal(got, []string{"k3s-1", "k3s-3"}) {
+	c.runOperation(t, opRecreateOutdated, "k3s-2").mustBeComplete(t) // tried on one first
+	if got := c.outdatedGuests(t); !slices.Equal(got, []string{"k3s-1", "k3s-3"}) {
 		t.Errorf("after the first: outdated are %v", got)
 	}
 
-	c.operate(t, opRecreateOutdated, "").did(t)
-	f.well(3, 3)
-	if got := c.outdated(t); len(got) != 0 {
+	c.runOperation(t, opRecreateOutdated, "").mustBeComplete(t)
+	f.mustBeHealthy(3, 3)
+	if got := c.outdatedGuests(t); len(got) != 0 {
 		t.Errorf("after all: outdated are %v", got)
 	}
 
@@ -226,22 +226,22 @@ func TestOutdatedGuestsAreRecreatedOneAfterTheOther(t *testing.T) {
 	}
 
 	calls := f.calls
-	c.operate(t, opRecreateOutdated, "").mustPlanNothing(t)
+	c.runOperation(t, opRecreateOutdated, "").mustPlanNothing(t)
 	if f.calls != calls {
 		t.Errorf("again: calls = %v, want %v", f.calls, calls)
 	}
 }
 
-func TestAnImageFetchedWithAFileThatIsNotAppliedLeadsToThatApply(t *testing.T) {
+func TestImageFetchedWithAFileThatIsNotAppliedLeadsToThatApply(t *testing.T) {
 	t.Parallel()
 	f, c := outdatedFleet(t)
 	f.source = strings.Repeat("e", 64)
-	edited := bytes.Replace(moving(3), []byte("noble.img"), []byte("next.img"), 1)
+	edited := bytes.Replace(specWithUnpinnedImage(3), []byte("noble.img"), []byte("next.img"), 1)
 	fetch := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES}
 
 	for _, o := range []outcome{
-		c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: edited, Operation: fetch, Yes: true}),
-		c.operate(t, opRecreateOutdated, ""),
+		c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: edited, Operation: fetch, Yes: true}),
+		c.runOperation(t, opRecreateOutdated, ""),
 	} {
 		if ways := remediation.Of(o.plan.GetNotes()[0].GetWaysOut()); len(ways) == 0 || ways[0].Command != remediation.Apply {
 			t.Errorf("the first way out is not the apply: %v", o.plan.GetNotes())
@@ -249,10 +249,10 @@ func TestAnImageFetchedWithAFileThatIsNotAppliedLeadsToThatApply(t *testing.T) {
 	}
 
 	c.apply(t.Context(), edited, "", true)
-	c.operate(t, opRecreateOutdated, "").did(t)
+	c.runOperation(t, opRecreateOutdated, "").mustBeComplete(t)
 }
 
-func TestTheFirstOutdatedGuestThatFailsIsTheLast(t *testing.T) {
+func TestRecreationOfOutdatedGuestsStopsAtFirstFailure(t *testing.T) {
 	t.Parallel()
 	f, c := outdatedFleet(t)
 	f.fail = func(s *homelabv1.Step) error {
@@ -263,7 +263,7 @@ func TestTheFirstOutdatedGuestThatFailsIsTheLast(t *testing.T) {
 	}
 
 	for range 2 {
-		o := c.operate(t, opRecreateOutdated, "")
+		o := c.runOperation(t, opRecreateOutdated, "")
 		if o.err == nil && o.summary.GetFailed() == 0 && o.summary.GetSkipped() == 0 {
 			t.Errorf("summary = %v, want a failed or skipped step", o.summary)
 		}
@@ -274,15 +274,15 @@ func TestTheFirstOutdatedGuestThatFailsIsTheLast(t *testing.T) {
 
 	f.fail = nil
 	for range 2 { // what was begun is finished first
-		c.operate(t, opRecreateOutdated, "")
+		c.runOperation(t, opRecreateOutdated, "")
 	}
-	f.well(3, 3)
-	if got := c.outdated(t); len(got) != 0 {
+	f.mustBeHealthy(3, 3)
+	if got := c.outdatedGuests(t); len(got) != 0 {
 		t.Errorf("outdated are %v", got)
 	}
 }
 
-func TestTheSameCommandGoesOnWithOutdatedGuestsWhereverItWasCutOff(t *testing.T) {
+func TestRecreationOfOutdatedGuestsResumesAfterAnyInterruption(t *testing.T) {
 	t.Parallel()
 	for _, verb := range []string{"save", "stop", "leave", "destroy", "create", "start", "join"} {
 		t.Run(verb, func(t *testing.T) {
@@ -296,22 +296,22 @@ func TestTheSameCommandGoesOnWithOutdatedGuestsWhereverItWasCutOff(t *testing.T)
 				}
 			}
 
-			c.operate(t, opRecreateOutdated, "")
+			c.runOperation(t, opRecreateOutdated, "")
 			if !killed {
 				t.Fatal("never came to it")
 			}
 
 			c.kill()
-			c = f.up()
-			for runs := 0; len(c.outdated(t)) > 0; runs++ {
-				if o := c.operate(t, opRecreateOutdated, ""); runs == 2 {
-					t.Fatalf("still outdated: %v; %v, %v", c.outdated(t), o.err, o.plan)
+			c = f.startController()
+			for runs := 0; len(c.outdatedGuests(t)) > 0; runs++ {
+				if o := c.runOperation(t, opRecreateOutdated, ""); runs == 2 {
+					t.Fatalf("still outdated: %v; %v, %v", c.outdatedGuests(t), o.err, o.plan)
 				}
 			}
 
-			f.well(3, 3)
+			f.mustBeHealthy(3, 3)
 			for i, host := range hostNames(3) {
-				rec := c.guest(t, fmt.Sprintf("k3s-%d", i+1))
+				rec := c.guestRecord(t, fmt.Sprintf("k3s-%d", i+1))
 				if rec.ImageSHA256 != newDigest {
 					t.Errorf("%s: rec.ImageSHA256 = %v, want %v", host, rec.ImageSHA256, newDigest)
 				}
@@ -323,15 +323,15 @@ func TestTheSameCommandGoesOnWithOutdatedGuestsWhereverItWasCutOff(t *testing.T)
 	}
 }
 
-func TestAGuestIsMadeAnewOfWhatItIsMadeOfAlsoWhenTheSpecHasAnotherDigest(t *testing.T) {
+func TestRecreatedGuestKeepsItsImageWhenTheSpecHasAnotherDigest(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(3), "", true).mustBeComplete(t)
 	f.mu.Lock()
 	f.agents["pve3"].vms[203].power = homelabv1.Power_POWER_STOPPED
 	f.mu.Unlock()
-	c.apply(t.Context(), bytes.Replace(fleettest.Spec(3), []byte(strings.Repeat("b", 64)), []byte(newDigest), 1), "", true).did(t)
+	c.apply(t.Context(), bytes.Replace(fleettest.Spec(3), []byte(strings.Repeat("b", 64)), []byte(newDigest), 1), "", true).mustBeComplete(t)
 	for _, step := range []string{"save", "destroy", "create"} {
 		if req := f.agents["pve3"].asked[step+"/pve3/k3s-3"]; req.GetWant().GetImage().GetSha256() != strings.Repeat("b", 64) {
 			t.Errorf("%s is told of %v", step, req.GetWant().GetImage())
@@ -343,10 +343,10 @@ func TestRecreationUsesTheCurrentImageIfNoHostHasTheOldOne(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.source = oldDigest
-	c := f.up()
-	c.apply(t.Context(), moving(3), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), specWithUnpinnedImage(3), "", true).mustBeComplete(t)
 	f.source = newDigest
-	c.images(t, controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, true).did(t)
+	c.runImageOperation(t, controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, true).mustBeComplete(t)
 
 	f.mu.Lock()
 	for _, a := range f.agents {
@@ -355,8 +355,8 @@ func TestRecreationUsesTheCurrentImageIfNoHostHasTheOldOne(t *testing.T) {
 	f.agents["pve3"].vms[203].power = homelabv1.Power_POWER_STOPPED
 	f.mu.Unlock()
 
-	o := c.apply(t.Context(), moving(3), "", true)
-	o.did(t)
+	o := c.apply(t.Context(), specWithUnpinnedImage(3), "", true)
+	o.mustBeComplete(t)
 	req := f.agents["pve3"].asked["create/pve3/k3s-3"]
 	if got := req.GetWant().GetImage().GetSha256(); got != newDigest {
 		t.Errorf("req.Want.Image.Sha256 = %v, want %v", got, newDigest)
@@ -364,12 +364,12 @@ func TestRecreationUsesTheCurrentImageIfNoHostHasTheOldOne(t *testing.T) {
 	expect.Contains(t, req.GetStep().GetReason(), "not on any reachable host")
 }
 
-func TestWhenNeitherImageCanBeHadNothingIsDestroyed(t *testing.T) {
+func TestGuestIsNotDestroyedWhenNeitherImageIsAvailable(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.source = oldDigest
-	c := f.up()
-	c.apply(t.Context(), moving(3), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), specWithUnpinnedImage(3), "", true).mustBeComplete(t)
 
 	f.source = newDigest // and nobody said --newest
 	f.mu.Lock()
@@ -380,7 +380,7 @@ func TestWhenNeitherImageCanBeHadNothingIsDestroyed(t *testing.T) {
 	vm.power = homelabv1.Power_POWER_STOPPED
 	f.mu.Unlock()
 
-	o := c.apply(t.Context(), moving(3), "", true)
+	o := c.apply(t.Context(), specWithUnpinnedImage(3), "", true)
 	if o.summary.GetFailed() != 1 {
 		t.Errorf("failed steps = %v, want 1", o.summary.GetFailed())
 	}
@@ -390,19 +390,19 @@ func TestWhenNeitherImageCanBeHadNothingIsDestroyed(t *testing.T) {
 	}
 }
 
-func TestAListedImageMovesOnOnceNoHostHasItsBuild(t *testing.T) {
+func TestListedImageMovesOnOnceNoHostHasItsBuild(t *testing.T) {
 	t.Parallel()
 	listed := func(n int) []byte {
-		return bytes.Replace(moving(n), []byte(`noble.img"`), []byte(`noble.img", checksums: "http://images.lan/SHA256SUMS"`), 1)
+		return bytes.Replace(specWithUnpinnedImage(n), []byte(`noble.img"`), []byte(`noble.img", checksums: "http://images.lan/SHA256SUMS"`), 1)
 	}
 	f := newFleet(t, hostNames(3)...)
 	f.source = oldDigest
-	c := f.up()
-	c.apply(t.Context(), listed(1), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), listed(1), "", true).mustBeComplete(t)
 
 	f.source = newDigest
-	c.apply(t.Context(), listed(2), "", true).did(t)
-	if got := f.fetches()["pve2"].GetImage().GetSha256(); got != oldDigest {
+	c.apply(t.Context(), listed(2), "", true).mustBeComplete(t)
+	if got := f.fetchRequests()["pve2"].GetImage().GetSha256(); got != oldDigest {
 		t.Errorf("pve1 has the first build, but pve2 got %s", got)
 	}
 
@@ -412,12 +412,12 @@ func TestAListedImageMovesOnOnceNoHostHasItsBuild(t *testing.T) {
 	}
 	f.mu.Unlock()
 	o := c.apply(t.Context(), listed(3), "", true)
-	o.did(t)
+	o.mustBeComplete(t)
 	if got := f.agents["pve3"].asked["create/pve3/k3s-3"].GetWant().GetImage().GetSha256(); got != newDigest {
 		t.Errorf("created from %s", got)
 	}
 
-	planned := f.fetches()["pve3"].GetStep().GetReason()
+	planned := f.fetchRequests()["pve3"].GetStep().GetReason()
 	told := o.notes()
 	expect.Contains(t, planned, "no host has the previously downloaded build")
 	expect.Contains(t, told, "has a new file")
@@ -427,12 +427,12 @@ func TestAListedImageMovesOnOnceNoHostHasItsBuild(t *testing.T) {
 	}
 }
 
-func TestASourceAtFaultIsReadByOneHostOnly(t *testing.T) {
+func TestFaultySourceIsReadByOneHostOnly(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.fault = "it is an HTML page, not an image"
-	c := f.up()
-	o := c.apply(t.Context(), moving(3), "", true)
+	c := f.startController()
+	o := c.apply(t.Context(), specWithUnpinnedImage(3), "", true)
 	if f.read != 1 {
 		t.Errorf("read = %v, want 1", f.read)
 	}
@@ -450,14 +450,14 @@ func TestASourceAtFaultIsReadByOneHostOnly(t *testing.T) {
 func TestGuestsOfOneImageOnAHostAreClonedFromOneTemplate(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
-	c := f.up()
+	c := f.startController()
 	text := fleettest.Spec(2)
 	for i := 1; i <= 2; i++ {
 		line := fmt.Sprintf("  web-%d: {host: pve1, vmid: %d, onUnhealthy: recreate, networks: [{network: lan, ip: 10.0.0.%d/24}]}\nk3s:", i, 250+i, 50+i)
 		text = bytes.Replace(text, []byte("k3s: {version"), []byte(line+" {version"), 1)
 	}
 
-	c.apply(t.Context(), text, "", true).did(t)
+	c.apply(t.Context(), text, "", true).mustBeComplete(t)
 	template := f.agents["pve1"].vms[9000]
 	digest := strings.Repeat("b", 64)
 	if template == nil {
@@ -491,7 +491,7 @@ func TestGuestsOfOneImageOnAHostAreClonedFromOneTemplate(t *testing.T) {
 	}
 
 	// A template is no guest: it cannot be named as one.
-	if o := c.operate(t, opDelete, mark.TemplateName(digest), mark.TemplateName(digest)); o.err == nil {
+	if o := c.runOperation(t, opDelete, mark.TemplateName(digest), mark.TemplateName(digest)); o.err == nil {
 		t.Errorf("deleted as a guest: %v", o.summary)
 	}
 
@@ -501,7 +501,7 @@ func TestGuestsOfOneImageOnAHostAreClonedFromOneTemplate(t *testing.T) {
 	f.agents["pve1"].images = nil
 	f.agents["pve2"].images = nil
 	f.mu.Unlock()
-	c.apply(t.Context(), bytes.Replace(text, []byte(digest), []byte(newDigest), 1), "", true).did(t)
+	c.apply(t.Context(), bytes.Replace(text, []byte(digest), []byte(newDigest), 1), "", true).mustBeComplete(t)
 	want := f.agents["pve1"].asked["create/pve1/web-1"].GetWant()
 	if want.GetTemplate().GetUuid() != template.id.GetUuid() {
 		t.Errorf("requested Template.Uuid = %v, want %v", want.GetTemplate().GetUuid(), template.id.GetUuid())
@@ -514,8 +514,8 @@ func TestGuestsOfOneImageOnAHostAreClonedFromOneTemplate(t *testing.T) {
 func TestPruneRemovesATemplateAndAFileThatNobodyNeeds(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(2), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(2), "", true).mustBeComplete(t)
 
 	f.mu.Lock()
 	id := identityOf(c, storeTemplate(oldDigest, 9005))
@@ -524,8 +524,8 @@ func TestPruneRemovesATemplateAndAFileThatNobodyNeeds(t *testing.T) {
 	f.agents["pve2"].images = append(f.agents["pve2"].images, &homelabv1.ImageCopy{Name: "noble", Storage: "local", Sha256: newDigest, Bytes: 5})
 	f.mu.Unlock()
 
-	o := c.images(t, controllerv1.OperationKind_OPERATION_KIND_PRUNE_IMAGES, false)
-	o.did(t)
+	o := c.runImageOperation(t, controllerv1.OperationKind_OPERATION_KIND_PRUNE_IMAGES, false)
+	o.mustBeComplete(t)
 	if o.summary.GetDone() != 2 {
 		t.Errorf("done steps = %v, want 2", o.summary.GetDone())
 	}
@@ -547,20 +547,20 @@ func storeTemplate(digest string, vmid int32) records.Guest {
 	return records.Guest{Name: mark.TemplateName(digest), VMID: vmid, UUID: fmt.Sprintf("55555555-0000-4000-8000-%012d", vmid), Generation: 1}
 }
 
-// TestAnImageFetchedAheadIsCurrent: it was fetched ahead, for a Spec
+// TestImageFetchedAheadIsCurrent: it was fetched ahead, for a Spec
 // that is still to be applied.
-func TestAnImageFetchedAheadIsCurrent(t *testing.T) {
+func TestImageFetchedAheadIsCurrent(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(1), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(1), "", true).mustBeComplete(t)
 
 	f.source = newDigest
-	ahead := bytes.Replace(moving(1), []byte("images:\n"), []byte("images:\n  ahead: {url: \"http://images.lan/ahead.img\"}\n"), 1)
-	c.ask(t.Context(), &controllerv1.ApplyRequest{
+	ahead := bytes.Replace(specWithUnpinnedImage(1), []byte("images:\n"), []byte("images:\n  ahead: {url: \"http://images.lan/ahead.img\"}\n"), 1)
+	c.sendApply(t.Context(), &controllerv1.ApplyRequest{
 		Spec: ahead, Yes: true,
 		Operation: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, Images: []string{"ahead"}, Host: "pve1"},
-	}).did(t)
+	}).mustBeComplete(t)
 
 	status, err := c.viewer.Status(t.Context(), &controllerv1.StatusRequest{Fresh: true})
 	if err != nil {

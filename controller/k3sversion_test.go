@@ -26,25 +26,25 @@ func newOpenFleet(t *testing.T, channel string) *openFleet {
 	f.release.Store(new("v1.35.1+k3s1"))
 	f.channels = func(string, string) (string, error) { return *f.release.Load(), nil }
 	f.describes = true
-	f.c = f.up()
-	f.c.apply(t.Context(), f.text, "", true).did(t)
+	f.c = f.startController()
+	f.c.apply(t.Context(), f.text, "", true).mustBeComplete(t)
 	return f
 }
 
 func (f *openFleet) upgrade(to string) outcome {
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UPGRADE, K3SVersion: to}
-	return f.c.ask(f.T.Context(), &controllerv1.ApplyRequest{Operation: op, Yes: true})
+	return f.c.sendApply(f.T.Context(), &controllerv1.ApplyRequest{Operation: op, Yes: true})
 }
 
-func (f *openFleet) chosen() string { return must(f.c.LastSpec(f.T.Context())).K3s.Version }
+func (f *openFleet) chosenVersion() string { return must(f.c.LastSpec(f.T.Context())).K3s.Version }
 
-func TestWithoutRecordsTheClusterShowsItsVersion(t *testing.T) {
+func TestClusterShowsItsVersionWithoutRecords(t *testing.T) {
 	t.Parallel()
 	f := newOpenFleet(t, "stable")
 	f.c.kill()
-	f.lose()
+	f.deleteControllerState()
 	f.release.Store(new("v1.36.0+k3s1"))
-	f.c = f.up()
+	f.c = f.startController()
 	hang := func(hangs bool) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -58,17 +58,17 @@ func TestWithoutRecordsTheClusterShowsItsVersion(t *testing.T) {
 
 	hang(false)
 	f.c.apply(t.Context(), f.text, "", true).mustPlanNothing(t)
-	if got := f.chosen(); got != "v1.35.1+k3s1" {
+	if got := f.chosenVersion(); got != "v1.35.1+k3s1" {
 		t.Errorf("chosen = %q, want v1.35.1+k3s1", got)
 	}
 }
 
-func TestAnUpgradeThatNoMemberGetsLeavesTheChoice(t *testing.T) {
+func TestUpgradeThatReachesNoNodeKeepsTheAssignedVersion(t *testing.T) {
 	t.Parallel()
 	f := newOpenFleet(t, "stable")
 	during := make(chan string, 10)
 	f.fail = func(*homelabv1.Step) error {
-		during <- f.chosen()
+		during <- f.chosenVersion()
 		return errdefs.Errorf(errdefs.ErrRefused, "there is no such release")
 	}
 
@@ -82,7 +82,7 @@ func TestAnUpgradeThatNoMemberGetsLeavesTheChoice(t *testing.T) {
 		if said := o.notes() + o.failures(); !strings.Contains(said, c.says) {
 			t.Errorf("stable is %s: output = %q, want it to contain %q", c.release, said, c.says)
 		}
-		if got := f.chosen(); got != "v1.35.1+k3s1" {
+		if got := f.chosenVersion(); got != "v1.35.1+k3s1" {
 			t.Errorf("stable is %s: chosen version = %q, want v1.35.1+k3s1", c.release, got)
 		}
 	}
@@ -92,14 +92,14 @@ func TestAnUpgradeThatNoMemberGetsLeavesTheChoice(t *testing.T) {
 	}
 }
 
-func TestAnUpgradeStaysWithinTheSpecsMinorVersion(t *testing.T) {
+func TestUpgradeStaysWithinTheSpecsMinorVersion(t *testing.T) {
 	t.Parallel()
 	if o := newOpenFleet(t, "v1.35").upgrade("v1.36.0+k3s1"); o.err == nil || !strings.Contains(o.err.Error(), "set k3s.version: v1.36") {
 		t.Errorf("error = %v, want the advice to change k3s.version", o.err)
 	}
 }
 
-func TestARefusedVersionIsNotStoredBesideOtherChanges(t *testing.T) {
+func TestRefusedVersionIsNotStoredBesideOtherChanges(t *testing.T) {
 	t.Parallel()
 	f := newOpenFleet(t, "v1.35.0+k3s1")
 	text := strings.NewReplacer("v1.35.0", "v1.34.0", "\ndefaults:\n", "\ndefaults:\n  tags: [new]\n").Replace(string(f.text))
@@ -111,7 +111,7 @@ func TestARefusedVersionIsNotStoredBesideOtherChanges(t *testing.T) {
 	if o.summary.GetDone() > 0 {
 		t.Errorf("done steps = %v, want 0", o.summary.GetDone())
 	}
-	if got := f.chosen(); got != "v1.35.0+k3s1" {
+	if got := f.chosenVersion(); got != "v1.35.0+k3s1" {
 		t.Errorf("chosen = %q, want v1.35.0+k3s1", got)
 	}
 	expect.Contains(t, notes, "nothing else is changed")

@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// without is a Spec that names a guest no more; its host stays.
-func without(text []byte, guest string) []byte {
+// specWithoutGuest is a Spec that names a guest no more; its host stays.
+func specWithoutGuest(text []byte, guest string) []byte {
 	from := strings.Index(string(text), "  "+guest+":")
 	rest := string(text)[from+1:]
 	to := strings.Index(rest, "\n  k3s-")
@@ -29,15 +29,15 @@ func without(text []byte, guest string) []byte {
 // The host of a deleted server has no guests left, and so none to probe: what was
 // seen in the server before must not count as a voter for ever. Of the two that are left, one leaves
 // etcd before it stops.
-func TestADeletedServerIsCountedNoMore(t *testing.T) {
+func TestDeletedServerIsNoLongerCounted(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
-	c.apply(t.Context(), without(fleettest.Spec(3), "k3s-3"), "", true).mustPlanNothing(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(3), "", true).mustBeComplete(t)
+	c.apply(t.Context(), specWithoutGuest(fleettest.Spec(3), "k3s-3"), "", true).mustPlanNothing(t)
 
-	c.operate(t, opDelete, "k3s-3", "k3s-3").did(t)
-	c.operate(t, opDelete, "k3s-2", "k3s-2").did(t)
+	c.runOperation(t, opDelete, "k3s-3", "k3s-3").mustBeComplete(t)
+	c.runOperation(t, opDelete, "k3s-2", "k3s-2").mustBeComplete(t)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.agents["pve2"].vms[202] != nil {
@@ -51,7 +51,7 @@ func TestADeletedServerIsCountedNoMore(t *testing.T) {
 	}
 }
 
-func TestTheRunningEtcdIsAskedBeforeAServerIsStopped(t *testing.T) {
+func TestRunningEtcdIsAskedBeforeAServerIsStopped(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		says    *homelabv1.Fact
@@ -66,12 +66,12 @@ func TestTheRunningEtcdIsAskedBeforeAServerIsStopped(t *testing.T) {
 			f := newFleet(t, hostNames(3)...)
 			f.mayLeave = c.says
 			for _, host := range hostNames(3) {
-				f.stop(host)
-				f.start(host)
+				f.stopAgent(host)
+				f.startAgent(host)
 			}
 
-			r := whole(t, f)
-			o := r.operate(t, opRecreate, "k3s-2")
+			r := newAppliedCluster(t, f)
+			o := r.runOperation(t, opRecreate, "k3s-2")
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			for _, s := range f.steps {
@@ -91,12 +91,12 @@ func TestTheRunningEtcdIsAskedBeforeAServerIsStopped(t *testing.T) {
 
 const rotatedToken = "K10bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb::server:s3cret"
 
-func TestARotatedCAIsAcceptedOfTheSameClusterOnly(t *testing.T) {
+func TestRotatedCAIsAcceptedOfTheSameClusterOnly(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.kubeSystem = "uid-of-the-cluster"
 	f.kubeSystemAt = time.Now()
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	r, err := c.Store.Cluster.Get(t.Context(), store.FirstSpec)
 	if err != nil {
 		t.Fatalf("Cluster.Get: %v", err)
@@ -109,7 +109,7 @@ func TestARotatedCAIsAcceptedOfTheSameClusterOnly(t *testing.T) {
 	f.token = rotatedToken
 	f.kubeSystem = "another"
 	f.mu.Unlock()
-	o := c.operate(t, opRejoin, "k3s-2")
+	o := c.runOperation(t, opRejoin, "k3s-2")
 	if texts := o.failures(); !strings.Contains(texts, "belongs to another cluster") {
 		t.Errorf("another cluster: %v, %s", o.err, texts)
 	}
@@ -130,7 +130,7 @@ func TestARotatedCAIsAcceptedOfTheSameClusterOnly(t *testing.T) {
 	}
 }
 
-func TestAWaitThatReachedItsLimitIsToldOnce(t *testing.T) {
+func TestTimedOutWaitIsReportedOnce(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
 	tries := 0
@@ -142,7 +142,7 @@ func TestAWaitThatReachedItsLimitIsToldOnce(t *testing.T) {
 		return errLate{}
 	}
 
-	o := f.up().apply(t.Context(), fleettest.Spec(1), "", true)
+	o := f.startController().apply(t.Context(), fleettest.Spec(1), "", true)
 	texts := o.failures()
 	if tries != 1 {
 		t.Errorf("tries = %v, want 1", tries)
@@ -153,12 +153,12 @@ func TestAWaitThatReachedItsLimitIsToldOnce(t *testing.T) {
 	}
 }
 
-func TestAnAgentIsNotLeftWithTheServerThatTheRunDeletes(t *testing.T) {
+func TestAgentIsNotLeftWithTheServerThatTheRunDeletes(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
-	c := f.up()
-	c.apply(t.Context(), without(fleettest.Spec(4), "k3s-4"), "", true).did(t)
-	c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: without(fleettest.Spec(4), "k3s-1"), Prune: true, Destroy: []string{"k3s-1"}, Yes: true}).did(t)
+	c := f.startController()
+	c.apply(t.Context(), specWithoutGuest(fleettest.Spec(4), "k3s-4"), "", true).mustBeComplete(t)
+	c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: specWithoutGuest(fleettest.Spec(4), "k3s-1"), Prune: true, Destroy: []string{"k3s-1"}, Yes: true}).mustBeComplete(t)
 	if got := f.agents["pve4"].asked["join/pve4/k3s-4"].GetK3S().GetServers(); !slices.Equal(got, []string{"10.0.0.12", "10.0.0.13"}) {
 		t.Errorf("the agent may keep the servers %v", got)
 	}

@@ -32,8 +32,8 @@ func (r *running) host(t *testing.T, name string) *homelabv1.HostStatus {
 	return nil
 }
 
-// unbelieved fails the test unless nothing is planned on the hosts, and the others go on.
-func (r *running) unbelieved(t *testing.T, text []byte, hosts ...string) {
+// mustDistrustHosts fails the test unless nothing is planned on the hosts, and the others go on.
+func (r *running) mustDistrustHosts(t *testing.T, text []byte, hosts ...string) {
 	t.Helper()
 	p, err := r.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: text})
 	if err != nil {
@@ -48,13 +48,13 @@ func (r *running) unbelieved(t *testing.T, text []byte, hosts ...string) {
 	}
 }
 
-func TestAnAgentThatSaysItIsAnotherHostIsNotBelieved(t *testing.T) {
+func TestAgentThatSaysItIsAnotherHostIsNotBelieved(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.agents["pve3"].lie = "pve1"
-	c := f.up()
+	c := f.startController()
 
-	c.unbelieved(t, fleettest.Spec(3), "pve3")
+	c.mustDistrustHosts(t, fleettest.Spec(3), "pve3")
 	o := c.apply(t.Context(), fleettest.Spec(3), "", true)
 	o.mustRun(t)
 	if o.summary.GetSkipped() == 0 {
@@ -77,11 +77,11 @@ func answersState(s homelabv1.HostState) bool {
 	return s == homelabv1.HostState_HOST_STATE_ONLINE || s == homelabv1.HostState_HOST_STATE_DEGRADED
 }
 
-func TestAnAgentWithTheCertificateOfAnotherHostIsNotBelieved(t *testing.T) {
+func TestAgentWithTheCertificateOfAnotherHostIsNotBelieved(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
-	c := f.up()
-	if h := c.host1(t, fleettest.Spec(2), "pve2"); !answersState(h.GetState()) {
+	c := f.startController()
+	if h := c.hostAfterPlan(t, fleettest.Spec(2), "pve2"); !answersState(h.GetState()) {
 		t.Fatalf("host = %v, want it to answer", h)
 	}
 
@@ -91,7 +91,7 @@ func TestAnAgentWithTheCertificateOfAnotherHostIsNotBelieved(t *testing.T) {
 	p.Address = f.Peer("pve1").Address
 	f.SetPeer("pve2", p)
 
-	c.unbelieved(t, fleettest.Spec(2), "pve2")
+	c.mustDistrustHosts(t, fleettest.Spec(2), "pve2")
 	h := c.host(t, "pve2")
 	if answersState(h.GetState()) {
 		t.Errorf("state = %s, want a host that does not answer", h.GetState())
@@ -102,8 +102,8 @@ func TestAnAgentWithTheCertificateOfAnotherHostIsNotBelieved(t *testing.T) {
 	}
 }
 
-// host1 is host after the Spec was planned once, so that there are hosts.
-func (r *running) host1(t *testing.T, text []byte, name string) *homelabv1.HostStatus {
+// hostAfterPlan is host after the Spec was planned once, so that there are hosts.
+func (r *running) hostAfterPlan(t *testing.T, text []byte, name string) *homelabv1.HostStatus {
 	t.Helper()
 	if o := r.apply(t.Context(), text, "", true); o.err != nil {
 		t.Fatal(o.err)
@@ -111,9 +111,9 @@ func (r *running) host1(t *testing.T, text []byte, name string) *homelabv1.HostS
 	return r.host(t, name)
 }
 
-// TestWhoHasTheGossipsKeyAloneCanOnlyMakeHostsLookSilent: all that can be said in the
+// TestGossipKeyAloneCanOnlyMakeHostsLookUnreachable: all that can be said in the
 // gossip is said there, wrong.
-func TestWhoHasTheGossipsKeyAloneCanOnlyMakeHostsLookSilent(t *testing.T) {
+func TestGossipKeyAloneCanOnlyMakeHostsLookUnreachable(t *testing.T) {
 	t.Parallel()
 	for name, lie := range map[string]gossip.Peer{
 		"an address where nobody is":    {Name: "pve2", Role: pki.RoleAgent, Address: "127.0.0.1:1", Alive: true},
@@ -128,7 +128,7 @@ func TestWhoHasTheGossipsKeyAloneCanOnlyMakeHostsLookSilent(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := newFleet(t, hostNames(2)...)
-			c := f.up()
+			c := f.startController()
 			if o := c.apply(t.Context(), fleettest.Spec(2), "", true); o.err != nil {
 				t.Fatal(o.err)
 			}
@@ -161,7 +161,7 @@ func TestWhoHasTheGossipsKeyAloneCanOnlyMakeHostsLookSilent(t *testing.T) {
 	}
 }
 
-func TestAnObservationNamesItsHost(t *testing.T) {
+func TestObservationNamesItsHost(t *testing.T) {
 	t.Parallel()
 	err := fleet.CheckObservedHost(&homelabv1.Observation{Host: "pve1"}, "pve2")
 	expect.Error(t, err, errdefs.ErrDenied, "pve1", "pve2")

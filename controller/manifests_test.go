@@ -8,21 +8,21 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-func TestAServerJoinsWithoutAManifestThatWouldDeleteObjects(t *testing.T) {
+func TestServerJoinsWithoutAManifestThatWouldDeleteObjects(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := f.up()
+	c := f.startController()
 	const space = "{apiVersion: v1, kind: Namespace, metadata: {name: "
 	text := bytes.Replace(withDisk(), []byte("k3s: {version: v1.35.0+k3s1}"), []byte(`k3s: {version: v1.35.0+k3s1, manifests: [{a: "`+space+`a}}", b: "`+space+`b}}"}]}`), 1)
-	c.apply(t.Context(), text, "", true).did(t)
+	c.apply(t.Context(), text, "", true).mustBeComplete(t)
 
 	f.mu.Lock()
 	f.manifests = []*homelabv1.Manifest{{Path: k3s.ManifestsDir + "hl-a.yaml", Objects: []string{"configmap/a/web", "namespace/a"}}} // an update was postponed
 	f.mu.Unlock()
-	c.operate(t, opRecreate, "k3s-2").did(t)
+	c.runOperation(t, opRecreate, "k3s-2").mustBeComplete(t)
 
 	files := f.agents["pve2"].asked["join/pve2/k3s-2"].GetK3S().GetFiles()
-	got := c.guest(t, "k3s-2").K3sFiles
+	got := c.guestRecord(t, "k3s-2").K3sFiles
 	if len(files) != 1 {
 		t.Fatalf("sent files = %v, want one", files)
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/controller/publish/gauges"
 )
 
-// scraped are the metrics as a scrape gives them: NAME{LABEL VALUE ...} and the value.
-func (r *running) scraped(t *testing.T) map[string]float64 {
+// scrapeMetrics are the metrics as a scrape gives them: NAME{LABEL VALUE ...} and the value.
+func (r *running) scrapeMetrics(t *testing.T) map[string]float64 {
 	t.Helper()
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(r.metrics)
@@ -38,15 +38,15 @@ func (r *running) scraped(t *testing.T) map[string]float64 {
 	return all
 }
 
-func TestAScrapeTellsWhatIsKnownAndAsksNoHost(t *testing.T) {
+func TestScrapeReportsKnownStateWithoutCallingHosts(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.tune = func(c *Controller) {
 		c.metrics = gauges.New(c.watcher.Latest)
 		c.watcher.ObserveEvery = time.Hour
 	}
-	c := f.up()
-	if got := c.scraped(t); len(got) != 0 {
+	c := f.startController()
+	if got := c.scrapeMetrics(t); len(got) != 0 {
 		t.Errorf("before the first check: %v", got)
 	}
 
@@ -57,9 +57,9 @@ func TestAScrapeTellsWhatIsKnownAndAsksNoHost(t *testing.T) {
 	}
 
 	began := time.Now()
-	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
+	c.apply(t.Context(), fleettest.Spec(3), "", true).mustBeComplete(t)
 	check()
-	got := c.scraped(t)
+	got := c.scrapeMetrics(t)
 	for name, want := range map[string]float64{
 		"homelab_host_state pve1 online": 1, "homelab_host_state pve1 silent": 0, "homelab_guest_health k3s-1 unwell pve1": 0,
 		"homelab_guest_health k3s-1 healthy pve1": 1, "homelab_problems critical": 0, "homelab_quorum_margin ": 1, "homelab_etcd_voters ": 3, "homelab_changes_paused ": 0,
@@ -73,10 +73,10 @@ func TestAScrapeTellsWhatIsKnownAndAsksNoHost(t *testing.T) {
 		t.Errorf("pve1 was observed at %d, want a time between %d and now", at, began.Unix())
 	}
 
-	f.stopped()
+	f.stopSecondServer()
 	check()
 	before := f.observed.Load()
-	got = c.scraped(t)
+	got = c.scrapeMetrics(t)
 	if actual := got["homelab_guest_health k3s-2 unwell pve2"]; actual != 1 {
 		t.Errorf("unhealthy gauge of k3s-2 = %v, want 1", actual)
 	}

@@ -15,11 +15,11 @@ import (
 )
 
 // An administrator or Proxmox HA migrates a VM, and the Spec follows.
-func TestAGuestThatProxmoxMovedStaysManaged(t *testing.T) {
+func TestGuestThatProxmoxMovedStaysManaged(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(4), "", true).mustBeComplete(t)
 	f.mu.Lock()
 	vm := f.agents["pve1"].vms[201]
 	vm.shut = true
@@ -38,7 +38,7 @@ func TestAGuestThatProxmoxMovedStaysManaged(t *testing.T) {
 
 	moved := bytes.Replace(fleettest.Spec(4), []byte("k3s-1:\n    host: pve1"), []byte("k3s-1:\n    host: pve4"), 1)
 	o = c.apply(t.Context(), moved, "", true)
-	o.did(t)
+	o.mustBeComplete(t)
 	steps := o.plan.GetSteps()
 	if len(steps) != 1 {
 		t.Fatalf("steps = %v, want one", steps)
@@ -52,7 +52,7 @@ func TestAGuestThatProxmoxMovedStaysManaged(t *testing.T) {
 	if o.summary.GetUnchanged() != 4 {
 		t.Fatalf("a second time: unchanged guests = %v, want 4", o.summary.GetUnchanged())
 	}
-	rec := c.guest(t, "k3s-1")
+	rec := c.guestRecord(t, "k3s-1")
 	if rec.Host != "pve4" {
 		t.Errorf("rec.Host = %q, want pve4", rec.Host)
 	}
@@ -69,10 +69,10 @@ func TestAGuestThatProxmoxMovedStaysManaged(t *testing.T) {
 		t.Errorf("rec.Generation = %v, want 1", rec.Generation)
 	}
 
-	c.operate(t, opStop, "k3s-1").did(t)
-	c.operate(t, opStart, "k3s-1").did(t)
-	c.operate(t, opRecreate, "k3s-1").did(t)
-	rec = c.guest(t, "k3s-1")
+	c.runOperation(t, opStop, "k3s-1").mustBeComplete(t)
+	c.runOperation(t, opStart, "k3s-1").mustBeComplete(t)
+	c.runOperation(t, opRecreate, "k3s-1").mustBeComplete(t)
+	rec = c.guestRecord(t, "k3s-1")
 	if rec.Host != "pve4" {
 		t.Errorf("recreated: rec.Host = %q, want pve4", rec.Host)
 	}
@@ -96,15 +96,15 @@ func stepIDs(o outcome) []string {
 }
 
 // The Spec gives a guest another host of its PVE cluster: Proxmox migrates the VM.
-func TestAChangedHostMigratesTheVM(t *testing.T) {
+func TestChangedHostMigratesTheVM(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(4), "", true).mustBeComplete(t)
 
 	moved := bytes.Replace(fleettest.Spec(4), []byte("k3s-2:\n    host: pve2"), []byte("k3s-2:\n    host: pve4"), 1)
 	o := c.apply(t.Context(), moved, "", true)
-	o.did(t)
+	o.mustBeComplete(t)
 	if got := stepIDs(o); !slices.Equal(got, []string{"migrate/pve2/k3s-2", "boot/pve4/k3s-2", "adopt/pve4/k3s-2", "join/pve4/k3s-2"}) {
 		t.Errorf("steps = %v, want migrate, boot, adopt and join", got)
 	}
@@ -114,7 +114,7 @@ func TestAChangedHostMigratesTheVM(t *testing.T) {
 	if o.summary.GetUnchanged() != 4 {
 		t.Errorf("a second time: unchanged guests = %v, want 4", o.summary.GetUnchanged())
 	}
-	rec := c.guest(t, "k3s-2")
+	rec := c.guestRecord(t, "k3s-2")
 	if rec.Host != "pve4" {
 		t.Errorf("rec.Host = %q, want pve4", rec.Host)
 	}
@@ -127,21 +127,21 @@ func TestAChangedHostMigratesTheVM(t *testing.T) {
 	if !rec.Joined {
 		t.Error("rec.Joined = false, want true")
 	}
-	f.well(4, 3)
+	f.mustBeHealthy(4, 3)
 }
 
 // Without a PVE cluster in common, a node is recreated on its new host.
-func TestAChangedHostRecreatesAMemberThere(t *testing.T) {
+func TestChangedHostRecreatesNodeThere(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	f.apart = true
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
-	before := c.guest(t, "k3s-2")
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(4), "", true).mustBeComplete(t)
+	before := c.guestRecord(t, "k3s-2")
 
 	moved := bytes.Replace(fleettest.Spec(4), []byte("k3s-2:\n    host: pve2"), []byte("k3s-2:\n    host: pve4"), 1)
 	o := c.apply(t.Context(), moved, "", true)
-	o.did(t)
+	o.mustBeComplete(t)
 	for _, id := range []string{"leave/pve1/k3s-2", "destroy/pve2/k3s-2", "create/pve4/k3s-2", "join/pve4/k3s-2"} {
 		if !slices.Contains(stepIDs(o), id) {
 			t.Errorf("no step %s in %v", id, stepIDs(o))
@@ -153,7 +153,7 @@ func TestAChangedHostRecreatesAMemberThere(t *testing.T) {
 	if o.summary.GetUnchanged() != 4 {
 		t.Errorf("a second time: unchanged guests = %v, want 4", o.summary.GetUnchanged())
 	}
-	rec := c.guest(t, "k3s-2")
+	rec := c.guestRecord(t, "k3s-2")
 	if rec.Host != "pve4" {
 		t.Errorf("rec.Host = %q, want pve4", rec.Host)
 	}
@@ -187,13 +187,13 @@ func TestAChangedHostRecreatesAMemberThere(t *testing.T) {
 }
 
 // A guest whose disk would be lost stays where it is, and is looked after there.
-func TestAChangedHostLeavesDataWhereItIs(t *testing.T) {
+func TestChangedHostLeavesDataWhereItIs(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	f.apart = true
-	c := f.up()
+	c := f.startController()
 	apart := bytes.Replace(fleettest.Spec(4), []byte("    networks: [{network: lan, ip: 10.0.0.14/24}]\n    k3s: {role: agent}\n"), []byte("    networks: [{network: lan, ip: 10.0.0.14/24}]\n"), 1)
-	c.apply(t.Context(), apart, "", true).did(t)
+	c.apply(t.Context(), apart, "", true).mustBeComplete(t)
 
 	moved := bytes.Replace(apart, []byte("k3s-4:\n    host: pve4"), []byte("k3s-4:\n    host: pve1"), 1)
 	o := c.apply(t.Context(), moved, "", true)
@@ -211,12 +211,12 @@ func TestAChangedHostLeavesDataWhereItIs(t *testing.T) {
 	}
 }
 
-func TestAGuestIsRenamed(t *testing.T) {
+func TestGuestIsRenamed(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
-	before := c.guest(t, "k3s-4")
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(4), "", true).mustBeComplete(t)
+	before := c.guestRecord(t, "k3s-4")
 
 	other := bytes.Replace(fleettest.Spec(4), []byte("  k3s-4:\n"), []byte("  worker:\n"), 1)
 	o := c.apply(t.Context(), other, "", true)
@@ -227,7 +227,7 @@ func TestAGuestIsRenamed(t *testing.T) {
 
 	renamed := bytes.Replace(other, []byte("  worker:\n"), []byte("  worker:\n    was: k3s-4\n"), 1)
 	o = c.apply(t.Context(), renamed, "", true)
-	o.did(t)
+	o.mustBeComplete(t)
 	if got := stepIDs(o); !slices.Equal(got, []string{"adopt/pve4/worker"}) {
 		t.Errorf("steps = %v, want only the adoption of worker", got)
 	}
@@ -244,7 +244,7 @@ func TestAGuestIsRenamed(t *testing.T) {
 		}
 	}
 
-	after := c.guest(t, "worker")
+	after := c.guestRecord(t, "worker")
 	before.Name = after.Name
 	before.Addresses = after.Addresses
 	before.HostKeys = after.HostKeys
@@ -259,21 +259,21 @@ func TestAGuestIsRenamed(t *testing.T) {
 }
 
 // A node without its key k3s stays in the cluster until somebody removes it, also when it starts again.
-func TestAMemberThatTheSpecHasInNoClusterStartsAgain(t *testing.T) {
+func TestNodeWithoutClusterInSpecStartsAgain(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(4), "", true).mustBeComplete(t)
 	f.mu.Lock()
 	f.powerOff(f.agents["pve4"].vms[204])
 	f.mu.Unlock()
-	c.apply(t.Context(), bytes.Replace(fleettest.Spec(4), []byte("    k3s: {role: agent}\n"), nil, 1), "", true).did(t)
+	c.apply(t.Context(), bytes.Replace(fleettest.Spec(4), []byte("    k3s: {role: agent}\n"), nil, 1), "", true).mustBeComplete(t)
 }
 
-func TestARenameThatComesTooLateHidesNoVM(t *testing.T) {
+func TestRenameThatComesTooLateHidesNoVM(t *testing.T) {
 	t.Parallel()
-	c := newFleet(t, hostNames(4)...).up()
-	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
+	c := newFleet(t, hostNames(4)...).startController()
+	c.apply(t.Context(), fleettest.Spec(4), "", true).mustBeComplete(t)
 	late := regexp.MustCompile(`  k3s-4:\n(    .*\n)+`).ReplaceAll(fleettest.Spec(4), []byte("    was: k3s-4\n"))
 	o := c.apply(t.Context(), late, "", true)
 	notes := o.notes()

@@ -24,8 +24,8 @@ func onlyServer(t *testing.T) (*fakeFleet, *running, *controllerv1.ApplyRequest)
 	t.Helper()
 	f := newFleet(t, hostNames(2)...)
 	f.serversReturn = true
-	c := f.up()
-	c.apply(t.Context(), oneServer(fleettest.Spec(2)), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), oneServer(fleettest.Spec(2)), "", true).mustBeComplete(t)
 	f.steps = nil
 	return f, c, &controllerv1.ApplyRequest{
 		Operation: &controllerv1.Operation{Kind: opRecreate, Guest: "k3s-1"}, Yes: true, Destroy: []string{"k3s-1"}, AllParts: true, GoalId: goalID,
@@ -41,24 +41,24 @@ func (f *fakeFleet) mustBeRestored(t *testing.T, c *running) {
 	if asked.GetSnapshot().GetName() != latest.GetName() {
 		t.Errorf("restored snapshot = %v, want %v", asked.GetSnapshot().GetName(), latest.GetName())
 	}
-	if got := c.guest(t, "k3s-1").Generation; got != 2 {
+	if got := c.guestRecord(t, "k3s-1").Generation; got != 2 {
 		t.Errorf("generation = %v, want 2", got)
 	}
-	if f.ran("clean") {
+	if f.hasRunStep("clean") {
 		t.Error("the clean step was sent, want none")
 	}
-	if f.ran("init") {
+	if f.hasRunStep("init") {
 		t.Error("the init step was sent, want none")
 	}
 	if ids := c.problems(t); len(ids) > 0 {
-		t.Errorf("problems %v after %v; last run %v", ids, f.steps, c.listed(t)[0])
+		t.Errorf("problems %v after %v; last run %v", ids, f.steps, c.listRuns(t)[0])
 	}
 }
 
-func TestTheOnlyServerIsRecreatedByNameAndForAnOldHlctlToo(t *testing.T) {
+func TestOnlyServerIsRecreatedByNameAndForAnOldHlctlToo(t *testing.T) {
 	t.Parallel()
 	f, c, _ := onlyServer(t)
-	if o := c.operate(t, opRecreate, "k3s-1"); !errors.Is(o.err, errdefs.ErrRefused) {
+	if o := c.runOperation(t, opRecreate, "k3s-1"); !errors.Is(o.err, errdefs.ErrRefused) {
 		t.Fatalf("without its name: error = %v, want %v", o.err, errdefs.ErrRefused)
 	}
 	if len(f.steps) > 0 {
@@ -66,7 +66,7 @@ func TestTheOnlyServerIsRecreatedByNameAndForAnOldHlctlToo(t *testing.T) {
 	}
 
 	before := must(c.Store.Cluster.Get(t.Context(), store.FirstSpec))
-	c.operate(t, opRecreate, "k3s-1", "k3s-1").did(t)
+	c.runOperation(t, opRecreate, "k3s-1", "k3s-1").mustBeComplete(t)
 	f.mustBeRestored(t, c)
 	after := must(c.Store.Cluster.Get(t.Context(), store.FirstSpec))
 	if after.GetRestoration() != nil {
@@ -77,20 +77,20 @@ func TestTheOnlyServerIsRecreatedByNameAndForAnOldHlctlToo(t *testing.T) {
 	}
 }
 
-func TestTheOnlyServerIsRecreatedWhereverTheControllerIsKilled(t *testing.T) {
+func TestOnlyServerIsRecreatedWhereverTheControllerIsKilled(t *testing.T) {
 	t.Parallel()
 	for _, verb := range []string{"save", "snapshot", "stop", "destroy", "create", "start", "boot", "restore"} {
 		t.Run(verb, func(t *testing.T) {
 			t.Parallel()
 			f, c, req := onlyServer(t)
-			c = f.killedAt(t, c, req, "after "+verb+"/pve1/k3s-1")
+			c = f.runAndKillAt(t, c, req, "after "+verb+"/pve1/k3s-1")
 			c.reconcileOnce(t)
 			f.mustBeRestored(t, c)
 		})
 	}
 }
 
-func TestAFailedSnapshotLeavesTheOnlyServerAlone(t *testing.T) {
+func TestFailedSnapshotLeavesTheOnlyServerAlone(t *testing.T) {
 	t.Parallel()
 	f, c, req := onlyServer(t)
 	f.fail = func(s *homelabv1.Step) error {
@@ -100,14 +100,14 @@ func TestAFailedSnapshotLeavesTheOnlyServerAlone(t *testing.T) {
 		return nil
 	}
 
-	o := c.ask(t.Context(), req)
+	o := c.sendApply(t.Context(), req)
 	if o.summary.GetFailed() != 1 {
 		t.Errorf("failed steps = %v, want 1", o.summary.GetFailed())
 	}
-	if f.ran("stop") {
+	if f.hasRunStep("stop") {
 		t.Error("the stop step was sent, want none")
 	}
-	if c.guest(t, "k3s-1").Recreating {
+	if c.guestRecord(t, "k3s-1").Recreating {
 		t.Error("k3s-1: Recreating = true, want false")
 	}
 	if got, want := c.problems(t), []string{"goal-failed"}; !slices.Equal(got, want) {
@@ -115,18 +115,18 @@ func TestAFailedSnapshotLeavesTheOnlyServerAlone(t *testing.T) {
 	}
 }
 
-func TestASnapshotAfterWhichTheOnlyServerHasWorkedIsNeverRestored(t *testing.T) {
+func TestSnapshotAfterWhichTheOnlyServerHasWorkedIsNeverRestored(t *testing.T) {
 	t.Parallel()
 	f, c, req := onlyServer(t)
-	f.before(homelabv1.Action_ACTION_SNAPSHOT, func() { c.stopGoal(t) })
-	c.ask(t.Context(), req)
+	f.beforeFirstStep(homelabv1.Action_ACTION_SNAPSHOT, func() { c.stopGoal(t) })
+	c.sendApply(t.Context(), req)
 	f.mu.Lock()
 	f.powerOff(f.agents["pve1"].vms[201])
 	f.mu.Unlock()
 
-	o := c.operate(t, opRecreate, "k3s-1", "k3s-1")
+	o := c.runOperation(t, opRecreate, "k3s-1", "k3s-1")
 	text := o.notes()
-	if f.ran("destroy") {
+	if f.hasRunStep("destroy") {
 		t.Error("the destroy step was sent, want none")
 	}
 	expect.Contains(t, text, "hlctl k3s restore SNAPSHOT")
@@ -135,7 +135,7 @@ func TestASnapshotAfterWhichTheOnlyServerHasWorkedIsNeverRestored(t *testing.T) 
 	}
 }
 
-func TestTheOnlyServerThatStillHasItsDiskGivesANewSnapshot(t *testing.T) {
+func TestOnlyServerThatStillHasItsDiskGivesANewSnapshot(t *testing.T) {
 	t.Parallel()
 	f, c, req := onlyServer(t)
 	f.fail = func(s *homelabv1.Step) error {
@@ -144,22 +144,22 @@ func TestTheOnlyServerThatStillHasItsDiskGivesANewSnapshot(t *testing.T) {
 		}
 		return nil
 	}
-	c.ask(t.Context(), req)
+	c.sendApply(t.Context(), req)
 	f.fail = nil
 	f.steps = nil
-	c = f.killedAt(t, c, req, "after save/pve1/k3s-1") // in the second part
+	c = f.runAndKillAt(t, c, req, "after save/pve1/k3s-1") // in the second part
 	c.reconcileOnce(t)
-	if !f.ran("snapshot") {
+	if !f.hasRunStep("snapshot") {
 		t.Errorf("steps %v", f.steps)
 	}
 	f.mustBeRestored(t, c)
 }
 
-func TestAnApplyFinishesTheRecreationOfTheOnlyServerAfterCtrlC(t *testing.T) {
+func TestApplyFinishesTheRecreationOfTheOnlyServerAfterCtrlC(t *testing.T) {
 	t.Parallel()
 	f, c, req := onlyServer(t)
-	f.before(homelabv1.Action_ACTION_DESTROY, func() { c.stopGoal(t) })
-	c.ask(t.Context(), req)
+	f.beforeFirstStep(homelabv1.Action_ACTION_DESTROY, func() { c.stopGoal(t) })
+	c.sendApply(t.Context(), req)
 	ids := c.problems(t)
 	if want := "restore-unfinished"; !slices.Contains(ids, want) {
 		t.Errorf("problems = %v, want %v among them", ids, want)
@@ -167,30 +167,30 @@ func TestAnApplyFinishesTheRecreationOfTheOnlyServerAfterCtrlC(t *testing.T) {
 	if slices.Contains(ids, "cluster-lost") {
 		t.Errorf("problems = %v, want no %v", ids, "cluster-lost")
 	}
-	c.apply(t.Context(), oneServer(fleettest.Spec(2)), "", true).did(t)
+	c.apply(t.Context(), oneServer(fleettest.Spec(2)), "", true).mustBeComplete(t)
 	f.mustBeRestored(t, c)
 }
 
 func TestOutdatedServersOfASmallClusterAreRecreatedByName(t *testing.T) {
 	t.Parallel()
-	for name, text := range map[string][]byte{"one": oneServer(moving(2)), "two": moving(2)} {
+	for name, text := range map[string][]byte{"one": oneServer(specWithUnpinnedImage(2)), "two": specWithUnpinnedImage(2)} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := newFleet(t, hostNames(2)...)
 			f.source = oldDigest
-			c := f.up()
-			c.apply(t.Context(), text, "", true).did(t)
+			c := f.startController()
+			c.apply(t.Context(), text, "", true).mustBeComplete(t)
 			f.source = newDigest
-			c.images(t, controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, true).did(t)
+			c.runImageOperation(t, controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, true).mustBeComplete(t)
 
-			if o := c.operate(t, opRecreateOutdated, "k3s-1"); o.summary.GetRefused() != 1 {
+			if o := c.runOperation(t, opRecreateOutdated, "k3s-1"); o.summary.GetRefused() != 1 {
 				t.Errorf("without its name: %v, %v", o.summary, o.err)
 			}
-			c.operate(t, opRecreateOutdated, "", "k3s-1", "k3s-2").did(t)
-			if left := c.outdated(t); len(left)+len(c.problems(t)) > 0 {
+			c.runOperation(t, opRecreateOutdated, "", "k3s-1", "k3s-2").mustBeComplete(t)
+			if left := c.outdatedGuests(t); len(left)+len(c.problems(t)) > 0 {
 				t.Errorf("outdated = %v, problems = %v, want none", left, c.problems(t))
 			}
-			if f.ran("restore") != (name == "one") {
+			if f.hasRunStep("restore") != (name == "one") {
 				t.Errorf("steps = %v, want a restore only for a single server", f.steps)
 			}
 		})

@@ -31,14 +31,14 @@ const (
 	opSnapshot = controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT
 )
 
-// operate asks for one operation, with the destruction of the named confirmed.
-func (r *running) operate(t *testing.T, kind controllerv1.OperationKind, guest string, destroy ...string) outcome {
+// runOperation asks for one operation, with the destruction of the named confirmed.
+func (r *running) runOperation(t *testing.T, kind controllerv1.OperationKind, guest string, destroy ...string) outcome {
 	t.Helper()
-	return r.ask(t.Context(), &controllerv1.ApplyRequest{Operation: &controllerv1.Operation{Kind: kind, Guest: guest}, Yes: true, Destroy: destroy})
+	return r.sendApply(t.Context(), &controllerv1.ApplyRequest{Operation: &controllerv1.Operation{Kind: kind, Guest: guest}, Yes: true, Destroy: destroy})
 }
 
-// did fails the test unless all of a run was done.
-func (o outcome) did(t *testing.T) {
+// mustBeComplete fails the test unless all of a run was done.
+func (o outcome) mustBeComplete(t *testing.T) {
 	t.Helper()
 	o.mustComplete(t)
 	if o.summary.GetDone() == 0 {
@@ -47,10 +47,10 @@ func (o outcome) did(t *testing.T) {
 
 }
 
-func TestAnOperationNeedsASpecAndAGuestThatIsKnown(t *testing.T) {
+func TestOperationNeedsASpecAndAGuestThatIsKnown(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := f.up()
+	c := f.startController()
 
 	for _, what := range []struct {
 		name string
@@ -76,13 +76,13 @@ func TestAnOperationNeedsASpecAndAGuestThatIsKnown(t *testing.T) {
 		if got := err.Error(); !strings.Contains(got, what.says) {
 			t.Errorf("%s: error = %q, want it to contain %q", what.name, got, what.says)
 		}
-		if o := c.ask(t.Context(), &controllerv1.ApplyRequest{Operation: what.op, Yes: true}); !errors.Is(o.err, what.kind) {
+		if o := c.sendApply(t.Context(), &controllerv1.ApplyRequest{Operation: what.op, Yes: true}); !errors.Is(o.err, what.kind) {
 			t.Errorf("%s: apply: %v", what.name, o.err)
 		}
 	}
 
 	c.apply(t.Context(), fleettest.Spec(3), "", true)
-	o := c.operate(t, opStart, "nobody")
+	o := c.runOperation(t, opStart, "nobody")
 	expect.Error(t, o.err, errdefs.ErrNotFound, "k3s-1, k3s-2, k3s-3")
 	runs, err := c.client.ListRuns(t.Context(), &controllerv1.ListRunsRequest{})
 	if err != nil {
@@ -93,25 +93,25 @@ func TestAnOperationNeedsASpecAndAGuestThatIsKnown(t *testing.T) {
 	}
 }
 
-func TestAnOperationIsOfTheLastSpecAndLeavesItAsItIs(t *testing.T) {
+func TestOperationUsesTheLastSpecWithoutChangingIt(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	before, err := c.ChooseSpec(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	c.operate(t, opStop, "k3s-2").did(t)
-	if rec := c.guest(t, "k3s-2"); !rec.Resting {
+	c.runOperation(t, opStop, "k3s-2").mustBeComplete(t)
+	if rec := c.guestRecord(t, "k3s-2"); !rec.Resting {
 		t.Errorf("record = %+v, want it resting", rec)
 	}
 	if f.agents["pve2"].asked["stop/pve2/k3s-2"].GetForce() {
 		t.Error("it was not asked to shut down")
 	}
 
-	c.operate(t, opStart, "k3s-2")
-	rec := c.guest(t, "k3s-2")
+	c.runOperation(t, opStart, "k3s-2")
+	rec := c.guestRecord(t, "k3s-2")
 	if rec.Resting {
 		t.Error("rec.Resting = true, want false")
 	}
@@ -130,16 +130,16 @@ func TestAnOperationIsOfTheLastSpecAndLeavesItAsItIs(t *testing.T) {
 	}
 }
 
-func TestARequestWithoutASpecIsAboutTheOneThatWasAppliedLast(t *testing.T) {
+func TestRequestWithoutSpecUsesTheLastApplied(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	before, err := c.ChooseSpec(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	again := c.ask(t.Context(), &controllerv1.ApplyRequest{Yes: true})
+	again := c.sendApply(t.Context(), &controllerv1.ApplyRequest{Yes: true})
 	again.mustRun(t)
 	if again.summary.GetUnchanged() != 3 {
 		t.Errorf("unchanged guests = %v, want 3", again.summary.GetUnchanged())
@@ -159,14 +159,14 @@ func TestARequestWithoutASpecIsAboutTheOneThatWasAppliedLast(t *testing.T) {
 	}
 }
 
-func TestAGuestIsMadeAnewByName(t *testing.T) {
+func TestGuestIsRecreatedByName(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
-	before := c.guest(t, "k3s-2")
-	c.operate(t, opRecreate, "k3s-2").did(t)
-	f.well(3, 3)
-	f.mustBeRecreated(before, c.guest(t, "k3s-2"))
+	c := newAppliedCluster(t, f)
+	before := c.guestRecord(t, "k3s-2")
+	c.runOperation(t, opRecreate, "k3s-2").mustBeComplete(t)
+	f.mustBeHealthy(3, 3)
+	f.mustBeRecreated(before, c.guestRecord(t, "k3s-2"))
 	if !f.agents["pve2"].asked["destroy/pve2/k3s-2"].GetNamed() {
 		t.Error("it was not named")
 	}
@@ -178,15 +178,15 @@ func TestAGuestIsMadeAnewByName(t *testing.T) {
 func TestAllGuestsAreDestroyedAndMadeAgain(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
-	before := c.guest(t, "k3s-2")
-	o := c.operate(t, opDestroy, "")
+	c := newAppliedCluster(t, f)
+	before := c.guestRecord(t, "k3s-2")
+	o := c.runOperation(t, opDestroy, "")
 	expect.Error(t, o.err, errdefs.ErrRefused, "--destroy lab")
 	if len(f.steps) != 0 {
 		t.Fatalf("steps = %v, want none", f.steps)
 	}
 
-	c.operate(t, opDestroy, "", "lab").did(t)
+	c.runOperation(t, opDestroy, "", "lab").mustBeComplete(t)
 	cluster, err := c.Store.Cluster.Get(t.Context(), store.FirstSpec)
 	if cluster != nil {
 		t.Errorf("cluster record = %v, want nil", cluster)
@@ -198,7 +198,7 @@ func TestAllGuestsAreDestroyedAndMadeAgain(t *testing.T) {
 		t.Errorf("a member left the cluster: %v", f.steps)
 	}
 
-	o = c.operate(t, opDestroy, "")
+	o = c.runOperation(t, opDestroy, "")
 	o.mustRun(t)
 	if o.summary.GetDone() != 0 {
 		t.Errorf("again: done steps = %v, want 0", o.summary.GetDone())
@@ -211,22 +211,22 @@ func TestAllGuestsAreDestroyedAndMadeAgain(t *testing.T) {
 	clear(f.nodes)
 	clear(f.members)
 	f.mu.Unlock()
-	c.apply(t.Context(), withDisk(), "", true).did(t)
-	f.mustBeRecreated(before, c.guest(t, "k3s-2"))
+	c.apply(t.Context(), withDisk(), "", true).mustBeComplete(t)
+	f.mustBeRecreated(before, c.guestRecord(t, "k3s-2"))
 }
 
-func TestAGuestIsDeletedOnlyWhenItIsConfirmedByName(t *testing.T) {
+func TestGuestIsDeletedOnlyWhenItIsConfirmedByName(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
-	o := c.operate(t, opDelete, "k3s-2")
+	c := newAppliedCluster(t, f)
+	o := c.runOperation(t, opDelete, "k3s-2")
 	expect.Error(t, o.err, errdefs.ErrRefused, "--destroy k3s-2")
 	if len(f.steps) != 0 {
 		t.Fatalf("steps = %v, want none", f.steps)
 	}
 
-	before := c.guest(t, "k3s-2")
-	c.operate(t, opDelete, "k3s-2", "k3s-2").did(t)
+	before := c.guestRecord(t, "k3s-2")
+	c.runOperation(t, opDelete, "k3s-2", "k3s-2").mustBeComplete(t)
 	destroy := f.agents["pve2"].asked["destroy/pve2/k3s-2"]
 	if !destroy.GetPurge() {
 		t.Error("destroy.Purge = false, want true")
@@ -268,9 +268,9 @@ func TestAGuestIsDeletedOnlyWhenItIsConfirmedByName(t *testing.T) {
 	}
 
 	// It is still in the Spec: made again it has its data, and the MACs that its old system disk knows.
-	c.apply(t.Context(), withDisk(), "", true).did(t)
-	f.well(3, 3)
-	after := c.guest(t, "k3s-2")
+	c.apply(t.Context(), withDisk(), "", true).mustBeComplete(t)
+	f.mustBeHealthy(3, 3)
+	after := c.guestRecord(t, "k3s-2")
 	if !slices.Equal(after.MACs, before.MACs) {
 		t.Errorf("after.MACs = %v, want %v", after.MACs, before.MACs)
 	}
@@ -285,22 +285,22 @@ func TestAGuestIsDeletedOnlyWhenItIsConfirmedByName(t *testing.T) {
 	}
 }
 
-func TestAGuestThatTheSpecDroppedCanBeDeleted(t *testing.T) {
+func TestGuestThatTheSpecDroppedCanBeDeleted(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(4), "", true).mustBeComplete(t)
 
 	text := string(fleettest.Spec(4))
 	text = text[:strings.Index(text, "  k3s-4:")] + text[strings.Index(text, "k3s: {version"):]
 	c.apply(t.Context(), []byte(text), "", true).mustPlanNothing(t)
-	c.shows(t, 3, "k3s-4")
-	f.stop("pve4")
-	c.shows(t, 3, "k3s-4")
-	f.start("pve4")
+	c.mustShowGuests(t, 3, "k3s-4")
+	f.stopAgent("pve4")
+	c.mustShowGuests(t, 3, "k3s-4")
+	f.startAgent("pve4")
 
-	c.operate(t, opDelete, "k3s-4", "k3s-4").did(t)
-	c.shows(t, 3)
+	c.runOperation(t, opDelete, "k3s-4", "k3s-4").mustBeComplete(t)
+	c.mustShowGuests(t, 3)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.agents["pve4"].vms) != 0 {
@@ -328,9 +328,9 @@ func TestAGuestThatTheSpecDroppedCanBeDeleted(t *testing.T) {
 	}
 }
 
-// shows fails the test unless status has that many guests of the Spec, and those that it dropped
+// mustShowGuests fails the test unless status has that many guests of the Spec, and those that it dropped
 // with the command that deletes them.
-func (r *running) shows(t *testing.T, guests int, dropped ...string) {
+func (r *running) mustShowGuests(t *testing.T, guests int, dropped ...string) {
 	t.Helper()
 	status, err := r.viewer.Status(t.Context(), &statusRequest{Fresh: true, Looks: true})
 	if err != nil {
@@ -356,10 +356,10 @@ func (r *running) shows(t *testing.T, guests int, dropped ...string) {
 	}
 }
 
-func TestAVMOfElsewhereIsAdoptedAndNotCountedAsOurs(t *testing.T) {
+func TestForeignVMIsAdoptedAndNotCountedAsOurs(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	f.agents["pve1"].vms[201] = &fakeVM{
 		id: &homelabv1.Identity{Vmid: 201, Uuid: "99999999-2222-4333-8444-555555555555"}, name: "k3s-1", power: homelabv1.Power_POWER_RUNNING,
 		hw: &homelabv1.Hardware{Cpus: 2, MemoryBytes: 2 << 30}, address: "10.0.0.11",
@@ -374,8 +374,8 @@ func TestAVMOfElsewhereIsAdoptedAndNotCountedAsOurs(t *testing.T) {
 		t.Fatalf("calls = %v, want 0", f.calls)
 	}
 
-	c.operate(t, opAdopt, "k3s-1").did(t)
-	rec := c.guest(t, "k3s-1")
+	c.runOperation(t, opAdopt, "k3s-1").mustBeComplete(t)
+	rec := c.guestRecord(t, "k3s-1")
 	if rec.Generation != 0 {
 		t.Errorf("rec.Generation = %v, want 0", rec.Generation)
 	}
@@ -407,11 +407,11 @@ func TestAVMOfElsewhereIsAdoptedAndNotCountedAsOurs(t *testing.T) {
 	}
 }
 
-func TestAnAdoptedVMThatIsMadeAnewIsOursFromThen(t *testing.T) {
+func TestAdoptedVMThatIsRecreatedIsOursFromThen(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	c := f.up()
-	c.apply(t.Context(), standalone(), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), standaloneSpec(), "", true).mustBeComplete(t)
 
 	if err := c.Store.Guests.Delete(t.Context(), nil, "k3s-1"); err != nil {
 		t.Fatal(err)
@@ -420,9 +420,9 @@ func TestAnAdoptedVMThatIsMadeAnewIsOursFromThen(t *testing.T) {
 	f.agents["pve1"].vms[201].id = &homelabv1.Identity{Vmid: 201, Uuid: "99999999-2222-4333-8444-555555555555"}
 	f.mu.Unlock()
 
-	c.operate(t, opAdopt, "k3s-1").did(t)
-	c.operate(t, opRecreate, "k3s-1", "k3s-1").did(t)
-	rec := c.guest(t, "k3s-1")
+	c.runOperation(t, opAdopt, "k3s-1").mustBeComplete(t)
+	c.runOperation(t, opRecreate, "k3s-1", "k3s-1").mustBeComplete(t)
+	rec := c.guestRecord(t, "k3s-1")
 	if rec.Generation != 1 {
 		t.Errorf("rec.Generation = %v, want 1", rec.Generation)
 	}
@@ -438,25 +438,25 @@ func TestAnAdoptedVMThatIsMadeAnewIsOursFromThen(t *testing.T) {
 	if rec.Recreating {
 		t.Error("rec.Recreating = true, want false")
 	}
-	o := c.apply(t.Context(), standalone(), "", true)
+	o := c.apply(t.Context(), standaloneSpec(), "", true)
 	o.mustPlanNothing(t)
 	if o.summary.GetUnchanged() != 1 {
 		t.Errorf("again: unchanged guests = %v, want 1", o.summary.GetUnchanged())
 	}
 }
 
-// standalone is a Spec of one guest that is not a node of any cluster.
-func standalone() []byte {
+// standaloneSpec is a Spec of one guest that is not a node of any cluster.
+func standaloneSpec() []byte {
 	text := strings.Replace(string(fleettest.Spec(1)), "    k3s: {role: server}\n", "", 1)
 	return []byte(strings.Replace(text, "k3s: {version: v1.35.0+k3s1}\n", "", 1))
 }
 
-func TestAMemberLeavesAndJoinsAgain(t *testing.T) {
+func TestNodeLeavesAndJoinsAgain(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
-	c.operate(t, opRejoin, "k3s-2").did(t)
-	f.well(3, 3)
+	c := newAppliedCluster(t, f)
+	c.runOperation(t, opRejoin, "k3s-2").mustBeComplete(t)
+	f.mustBeHealthy(3, 3)
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -474,10 +474,10 @@ func TestAMemberLeavesAndJoinsAgain(t *testing.T) {
 func TestSnapshotsOfAllHostsAreListedNewestFirst(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
-	c.operate(t, opSnapshot, "").did(t)
+	c := newAppliedCluster(t, f)
+	c.runOperation(t, opSnapshot, "").mustBeComplete(t)
 
-	f.stop("pve3")
+	f.stopAgent("pve3")
 	list, err := c.viewer.ListSnapshots(t.Context(), &controllerv1.ListSnapshotsRequest{})
 	var got []string
 	for _, snapshot := range list.GetSnapshots() {
@@ -514,11 +514,11 @@ func TestSnapshotsOfAllHostsAreListedNewestFirst(t *testing.T) {
 	}
 }
 
-func TestAnOperationWhileARunGoesOnIsRefused(t *testing.T) {
+func TestOperationDuringRunIsRefused(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
-	f.stopped()
+	c := newAppliedCluster(t, f)
+	f.stopSecondServer()
 	working := make(chan struct{})
 	goOn := make(chan struct{})
 	f.at = func(when, _ string, s *homelabv1.Step) {
@@ -536,33 +536,33 @@ func TestAnOperationWhileARunGoesOnIsRefused(t *testing.T) {
 		t.Fatalf("first ended: %v, %v", o.err, o.summary)
 	}
 
-	o := c.operate(t, opStart, "k3s-1")
+	o := c.runOperation(t, opStart, "k3s-1")
 	expect.Error(t, o.err, errdefs.ErrBusy, "admin@admin-1")
 
 	close(goOn)
-	(<-first).did(t)
-	f.well(3, 3)
+	(<-first).mustBeComplete(t)
+	f.mustBeHealthy(3, 3)
 }
 
-func TestAServerComesBackThroughOnesThatWereNotHealthyBeforeIt(t *testing.T) {
+func TestServerComesBackThroughOnesThatWereNotHealthyBeforeIt(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	quorum := func(there bool) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		for _, name := range []string{"k3s-1", "k3s-3"} {
-			f.nodes[name].Ready, f.members[name].Healthy = truth(there), truth(there)
+			f.nodes[name].Ready, f.members[name].Healthy = boolFact(there), boolFact(there)
 		}
 	}
-	c.operate(t, opStop, "k3s-2").did(t)
+	c.runOperation(t, opStop, "k3s-2").mustBeComplete(t)
 	quorum(false)
 	f.at = func(when, _ string, s *homelabv1.Step) {
 		if when == "after" && s.GetId() == "boot/pve2/k3s-2" {
 			quorum(true)
 		}
 	}
-	c.operate(t, opStart, "k3s-2").did(t)
+	c.runOperation(t, opStart, "k3s-2").mustBeComplete(t)
 }
 
 func TestKeyFilesThatWereNotSentAreAFault(t *testing.T) {
@@ -573,10 +573,10 @@ func TestKeyFilesThatWereNotSentAreAFault(t *testing.T) {
 	}
 }
 
-func TestTheStoreContainsNoSecret(t *testing.T) {
+func TestStoreContainsNoSecret(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
-	c := f.up()
+	c := f.startController()
 	c.apply(t.Context(), fleettest.Spec(2), "", true).mustFailNothing(t)
 
 	guests, err := c.Store.Guests.All(t.Context())
@@ -588,13 +588,13 @@ func TestTheStoreContainsNoSecret(t *testing.T) {
 	}
 
 	c.kill()
-	if where := grep(t, f.Dir+"/state", "s3cret"); where != "" {
+	if where := firstFileContaining(t, f.Dir+"/state", "s3cret"); where != "" {
 		t.Errorf("the token lies in %s", where)
 	}
 }
 
-// grep is the first file under dir that holds the text; empty when none does.
-func grep(t *testing.T, dir, text string) (found string) {
+// firstFileContaining is the first file under dir that holds the text; empty when none does.
+func firstFileContaining(t *testing.T, dir, text string) (found string) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {

@@ -22,41 +22,41 @@ func (r *running) mustHaveProblem(t *testing.T, id string, want bool) {
 // lostToAKernel returns a fleet whose web-1 has not booted after its update, and was recreated.
 func lostToAKernel(t *testing.T) (*fakeFleet, *running) {
 	t.Helper()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("web-1", "web-2", "pve3")
 	f.failAt(homelabv1.Action_ACTION_BOOT)
-	c.ask(t.Context(), updateOf())
+	c.sendApply(t.Context(), updateOf())
 	f.fail = nil
 	f.mustBeBehind("pve3", "web-2")
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_RECREATE, Guest: "web-1"}
-	c.ask(t.Context(), &controllerv1.ApplyRequest{Operation: op, Yes: true, Destroy: []string{"web-1"}}).did(t)
+	c.sendApply(t.Context(), &controllerv1.ApplyRequest{Operation: op, Yes: true, Destroy: []string{"web-1"}}).mustBeComplete(t)
 	f.offerKernel("web-1")
 	return f, c
 }
 
-func TestAKernelThatDidNotBootIsBlockedUntilItsGuestRunsIt(t *testing.T) {
+func TestKernelThatDidNotBootIsBlockedUntilItsGuestRunsIt(t *testing.T) {
 	t.Parallel()
 	f, c := lostToAKernel(t)
 	for _, names := range [][]string{nil, {"web-2"}, {"pve3"}} {
-		c.ask(t.Context(), updateOf(names...))
+		c.sendApply(t.Context(), updateOf(names...))
 		f.mustBeBehind("pve3", "web-1", "web-2")
 	}
 	c.mustHaveProblem(t, "update-failed:web-1", true)
-	c.ask(t.Context(), updateOf("web-1")).did(t)
+	c.sendApply(t.Context(), updateOf("web-1")).mustBeComplete(t)
 	c.mustHaveProblem(t, "update-failed:web-1", false)
-	c.ask(t.Context(), updateOfAll()).did(t)
+	c.sendApply(t.Context(), updateOfAll()).mustBeComplete(t)
 	f.mustBeBehind()
 }
 
-func TestANewerKernelIsNotBlockedAndAPersonMayOverride(t *testing.T) {
+func TestNewerKernelIsNotBlockedAndAPersonMayOverride(t *testing.T) {
 	t.Parallel()
 	f, c := lostToAKernel(t)
-	f.locked(func() { f.agents["pve3"].system.offered = "6.14.9-1-pve" })
-	c.ask(t.Context(), updateOf("pve3")).did(t)
+	f.withLock(func() { f.agents["pve3"].system.offered = "6.14.9-1-pve" })
+	c.sendApply(t.Context(), updateOf("pve3")).mustBeComplete(t)
 
 	req := updateOf("web-2")
 	req.Operation.Despite = []string{"web-1"}
-	c.ask(t.Context(), req).did(t)
+	c.sendApply(t.Context(), req).mustBeComplete(t)
 	if said := c.lastRunSaid(t); !strings.Contains(said, "this unblocks kernel "+newKernel) {
 		t.Errorf("want the run to say that the kernel is unblocked, got:\n%s", said)
 	}
@@ -64,28 +64,28 @@ func TestANewerKernelIsNotBlockedAndAPersonMayOverride(t *testing.T) {
 	c.mustHaveProblem(t, "update-failed:web-1", false)
 }
 
-func TestAHostIsOverdueWithoutARunAndItsDrainExcusesOneAbsence(t *testing.T) {
+func TestHostIsOverdueWithoutARunAndItsDrainExcusesOneAbsence(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	host := f.agents["pve2"]
 	f.offerKernel("pve2")
-	f.locked(func() { host.staysOff = true })
-	c = f.killedAt(t, c, updateOf("pve2"), "after reboot/pve2")
+	f.withLock(func() { host.staysOff = true })
+	c = f.runAndKillAt(t, c, updateOf("pve2"), "after reboot/pve2")
 	c.mustHaveProblem(t, "host-overdue:pve2", false)
 	f.clock.advance(21 * time.Minute)
 	c.mustHaveProblem(t, "host-overdue:pve2", true)
-	f.locked(host.switchOn)
+	f.withLock(host.switchOn)
 	c.mustHaveProblem(t, "host-overdue:pve2", false)
-	f.locked(host.switchOff)
+	f.withLock(host.switchOff)
 	if all := c.problems(t); !slices.Contains(all, "host-silent:pve2") && !slices.Contains(all, "agent-gone:pve2") {
 		t.Errorf("problems %v", all)
 	}
 }
 
-func TestAnotherBootIsNoFinishedTurn(t *testing.T) {
+func TestAnotherBootIsNoFinishedUpdate(t *testing.T) {
 	t.Parallel()
 	f, c := interruptedUpdate(t)
-	f.locked(f.agents["pve1"].switchOn)
+	f.withLock(f.agents["pve1"].switchOn)
 	c.reconcileOnce(t)
 	f.mustBeBehind()
 	if m := must(c.Store.Maintenance.All(t.Context()))[records.HostMachine("pve1")]; m.State != records.UpdateDone {
@@ -93,10 +93,10 @@ func TestAnotherBootIsNoFinishedTurn(t *testing.T) {
 	}
 }
 
-func TestAnUpdateStopsAtAMachineThatRunsItsOldKernel(t *testing.T) {
+func TestUpdateStopsAtAMachineThatRunsItsOldKernel(t *testing.T) {
 	t.Parallel()
 	for _, pair := range [][]string{{"pve1", "pve2"}, {"web-1", "web-2"}} {
-		f, c := maintainable(t, webSpec())
+		f, c := newUpdatableFleet(t, webSpec())
 		f.offerKernel(pair...)
 		f.at = func(when, _ string, s *homelabv1.Step) {
 			if when == "after" && s.GetAction() == homelabv1.Action_ACTION_STOP {
@@ -105,7 +105,7 @@ func TestAnUpdateStopsAtAMachineThatRunsItsOldKernel(t *testing.T) {
 			}
 		}
 
-		c.ask(t.Context(), updateOf(pair...))
+		c.sendApply(t.Context(), updateOf(pair...))
 		if said := c.lastRunSaid(t); !strings.Contains(said, "is not running kernel") {
 			t.Errorf("want the run to report the old kernel, got:\n%s", said)
 		}
@@ -116,31 +116,31 @@ func TestAnUpdateStopsAtAMachineThatRunsItsOldKernel(t *testing.T) {
 
 func TestLaterStagesKeepToTheGuestsOfTheConfirmedPlan(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("pve1", "web-3")
-	f.before(homelabv1.Action_ACTION_HOST_DOWNLOAD, func() { f.offerKernel("web-1", "web-2") })
-	c.ask(t.Context(), updateOfAll())
+	f.beforeFirstStep(homelabv1.Action_ACTION_HOST_DOWNLOAD, func() { f.offerKernel("web-1", "web-2") })
+	c.sendApply(t.Context(), updateOfAll())
 	f.mustBeBehind("web-1", "web-2")
 }
 
-func TestAGuestThatMissesItsConfirmedTurnIsAProblem(t *testing.T) {
+func TestGuestThatMissesItsConfirmedUpdateIsAProblem(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("pve1", "web-3")
-	f.before(homelabv1.Action_ACTION_HOST_DOWNLOAD, func() {
-		f.locked(func() {
+	f.beforeFirstStep(homelabv1.Action_ACTION_HOST_DOWNLOAD, func() {
+		f.withLock(func() {
 			for _, vm := range f.agents["pve3"].vms {
 				f.powerOff(vm)
 			}
 		})
 	})
-	c.ask(t.Context(), updateOfAll())
+	c.sendApply(t.Context(), updateOfAll())
 	c.mustHaveProblem(t, "update-failed:web-3", true)
 }
 
 func TestThreeMissedWindowsAndAHalfInstallationAreProblems(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, withOpenWindow(webSpec()))
+	f, c := newUpdatableFleet(t, withOpenWindow(webSpec()))
 	f.eachSystem(func(name string, s *fakeSystem) {
 		s.unfinished = name == "pve2"
 		if name == "web-1" {
@@ -154,30 +154,30 @@ func TestThreeMissedWindowsAndAHalfInstallationAreProblems(t *testing.T) {
 	}
 	c.mustHaveProblem(t, "update-left-out:web-1", true)
 	c.mustHaveProblem(t, "install-unfinished:pve2", true)
-	c.ask(t.Context(), updateOf("web-1", "pve2")).did(t)
+	c.sendApply(t.Context(), updateOf("web-1", "pve2")).mustBeComplete(t)
 	c.mustHaveProblem(t, "update-left-out:web-1", false)
 	c.mustHaveProblem(t, "install-unfinished:pve2", false)
 }
 
-func TestAPauseInATurnFailsNoMachine(t *testing.T) {
+func TestPauseDuringUpdateFailsNoMachine(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("web-1")
-	f.before(homelabv1.Action_ACTION_STOP, func() { c.pauseNow(t, "not now") })
-	c.ask(t.Context(), updateOf())
+	f.beforeFirstStep(homelabv1.Action_ACTION_STOP, func() { c.pauseNow(t, "not now") })
+	c.sendApply(t.Context(), updateOf())
 	f.clock.advance(time.Hour)
 	c.mustHaveProblem(t, "update-failed:web-1", false)
 }
 
-func TestTheGuestsOfAHostThatNeedsNoMoreRebootAreStillUpdated(t *testing.T) {
+func TestGuestsOfAHostThatNeedsNoMoreRebootAreStillUpdated(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("pve1", "web-1")
-	c = f.killedAt(t, c, updateOfAll(), "after host_install/pve1")
-	f.locked(f.agents["pve1"].switchOn)
+	c = f.runAndKillAt(t, c, updateOfAll(), "after host_install/pve1")
+	f.withLock(f.agents["pve1"].switchOn)
 	c.reconcileOnce(t)
 	f.mustBeBehind()
-	if got := f.rebooted(); len(got) > 0 {
+	if got := f.rebootedHosts(); len(got) > 0 {
 		t.Errorf("rebooted = %v, want none", got)
 	}
 	if got := c.problems(t); len(got) > 0 {
@@ -185,28 +185,28 @@ func TestTheGuestsOfAHostThatNeedsNoMoreRebootAreStillUpdated(t *testing.T) {
 	}
 }
 
-func TestATurnThatHasSentItsRebootIsNotRepeated(t *testing.T) {
+func TestUpdateThatHasSentItsRebootIsNotRepeated(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("pve1")
-	c = f.killedAt(t, c, updateOf("pve1"), "after reboot/pve1")
-	f.locked(func() { f.agents["pve1"].system.offered = "6.14.9-1-pve" })
+	c = f.runAndKillAt(t, c, updateOf("pve1"), "after reboot/pve1")
+	f.withLock(func() { f.agents["pve1"].system.offered = "6.14.9-1-pve" })
 	c.reconcileOnce(t)
-	if got := f.rebooted(); len(got) != 1 {
+	if got := f.rebootedHosts(); len(got) != 1 {
 		t.Errorf("rebooted %v", got)
 	}
 }
 
-func TestNoUpdateRebootsAGuestIntoABlockedKernel(t *testing.T) {
+func TestUpdateNeverRebootsGuestIntoBlockedKernel(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("web-1", "web-2")
 	req := updateOf()
 	req.NoRestart = true
-	c.ask(t.Context(), req).did(t)
+	c.sendApply(t.Context(), req).mustBeComplete(t)
 	f.failAt(homelabv1.Action_ACTION_BOOT)
-	c.ask(t.Context(), updateOf("web-1"))
-	c.ask(t.Context(), updateOf("web-2"))
+	c.sendApply(t.Context(), updateOf("web-1"))
+	c.sendApply(t.Context(), updateOf("web-2"))
 	f.mustBeBehind("web-2")
 }
 
@@ -214,7 +214,7 @@ func TestOnlyABlockOutlastsADeletedGuest(t *testing.T) {
 	t.Parallel()
 	f, c := lostToAKernel(t)
 	f.changeSystem("web-3", func(s *fakeSystem) { s.offered = "6.14.9-1-pve" })
-	c.ask(t.Context(), updateOf("web-3")).did(t)
+	c.sendApply(t.Context(), updateOf("web-3")).mustBeComplete(t)
 	mustHaveRecord := func(guest string, want bool) {
 		t.Helper()
 		if _, got := must(c.Store.Maintenance.All(t.Context()))[records.GuestMachine(guest)]; got != want {
@@ -223,8 +223,8 @@ func TestOnlyABlockOutlastsADeletedGuest(t *testing.T) {
 	}
 
 	text := regexp.MustCompile(`(?m)^  web-[13]:.*\n(    .*\n)*`).ReplaceAll(webSpec(), nil)
-	o := c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: text, Yes: true, Prune: true, Destroy: []string{"web-1", "web-3"}})
-	o.did(t)
+	o := c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: text, Yes: true, Prune: true, Destroy: []string{"web-1", "web-3"}})
+	o.mustBeComplete(t)
 	if !strings.Contains(o.plan.String(), "web-1 still blocks kernel") {
 		t.Errorf("notes %v; want a warning about the block", o.plan.GetNotes())
 	}
@@ -235,25 +235,25 @@ func TestOnlyABlockOutlastsADeletedGuest(t *testing.T) {
 	f.changeSystem("web-2", func(s *fakeSystem) { s.offered = "" }) // the override must also work without steps
 	req := updateOf()
 	req.Operation.Despite = []string{"web-1"}
-	c.ask(t.Context(), req)
+	c.sendApply(t.Context(), req)
 	mustHaveRecord("web-1", false)
 	c.mustHaveProblem(t, "update-failed:web-1", false)
 }
 
-func TestAGuestThatStopsBeforeItsRebootBlocksNothing(t *testing.T) {
+func TestGuestThatStopsBeforeItsRebootBlocksNothing(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("web-3")
 	req := updateOf()
 	req.NoRestart = true
-	c.ask(t.Context(), req).did(t)
-	f.locked(func() { f.powerOff(f.agents["pve3"].vms[213]) })
+	c.sendApply(t.Context(), req).mustBeComplete(t)
+	f.withLock(func() { f.powerOff(f.agents["pve3"].vms[213]) })
 	c.mustHaveProblem(t, "update-failed:web-3", false)
 }
 
-func TestAProtectedGuestMissesNoWindow(t *testing.T) {
+func TestProtectedGuestMissesNoWindow(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, withOpenWindow(webSpec()))
+	f, c := newUpdatableFleet(t, withOpenWindow(webSpec()))
 	f.changeSystem("web-1", func(s *fakeSystem) { s.removals = []string{"libold"} })
 	passWindows := func() {
 		for range 3 {
@@ -262,7 +262,7 @@ func TestAProtectedGuestMissesNoWindow(t *testing.T) {
 		}
 	}
 	passWindows()
-	f.locked(func() {
+	f.withLock(func() {
 		f.agents["pve1"].vms[211].protected = true
 		f.agents["pve2"].vms[212].protected = true
 	})

@@ -20,8 +20,8 @@ func (c *Controller) controllerAlive(ctx context.Context, name string) bool {
 	})
 }
 
-// silentControllers returns since when the gossip has lost other controllers that did not say goodbye.
-func (c *Controller) silentControllers() map[string]*timestamppb.Timestamp {
+// unreachableControllers returns since when the gossip has lost other controllers that did not say goodbye.
+func (c *Controller) unreachableControllers() map[string]*timestamppb.Timestamp {
 	silent := map[string]*timestamppb.Timestamp{}
 	for _, p := range c.gossip.Peers() {
 		if p.Role == pki.RoleController && p.Name != c.cfg.Name && !p.Alive && !p.LeftGracefully {

@@ -13,17 +13,17 @@ import (
 func TestProtectionThatIsSetDuringARunStopsTheRecreation(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
-	f.stopped()
+	c := newAppliedCluster(t, f)
+	f.stopSecondServer()
 	f.at = func(when, _ string, s *homelabv1.Step) {
 		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_SAVE {
-			f.locked(func() { f.agents["pve2"].vms[202].protected = true })
+			f.withLock(func() { f.agents["pve2"].vms[202].protected = true })
 		}
 	}
 
 	o := c.apply(t.Context(), withDisk(), "", true)
 	expect.Contains(t, o.failures(), "protection")
-	expect.Equal(t, "destroyed", f.ran("destroy"), false)
+	expect.Equal(t, "destroyed", f.hasRunStep("destroy"), false)
 }
 
 // backupAgent reports each stopped VM as locked by a backup.
@@ -47,12 +47,12 @@ func TestLockedGuestIsAwaitedAndThenSkipped(t *testing.T) {
 		c.watcher.ObserveEvery = time.Hour
 		c.engine.Timing.GuestBusy = time.Minute
 	}
-	whole(t, f).kill()
-	f.stopped()
-	f.stop("pve2")
+	newAppliedCluster(t, f).kill()
+	f.stopSecondServer()
+	f.stopAgent("pve2")
 	f.wrap = func(a *fakeAgent) agentv1.AgentServiceServer { return backupAgent{a} }
-	f.start("pve2")
-	c := f.up()
+	f.startAgent("pve2")
+	c := f.startController()
 	deadline := f.clock.now().Add(time.Minute)
 
 	o := c.apply(t.Context(), withDisk(), "", true)

@@ -18,10 +18,10 @@ import (
 // sharedHost returns a fleet whose pve1 has a new kernel, the only server k3s-1, and trial-1 of a second Spec.
 func sharedHost(t *testing.T) (*fakeFleet, *running) {
 	t.Helper()
-	f, c := maintainable(t, fleettest.Spec(1))
-	c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: plainSpec("trial", 220, 1), Yes: true, NewSpec: "trial"}).did(t)
+	f, c := newUpdatableFleet(t, fleettest.Spec(1))
+	c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: plainSpec("trial", 220, 1), Yes: true, NewSpec: "trial"}).mustBeComplete(t)
 	f.offerKernel("pve1")
-	f.locked(func() { f.steps = nil })
+	f.withLock(func() { f.steps = nil })
 	return f, c
 }
 
@@ -38,7 +38,7 @@ func (f *fakeFleet) refuseSteps(ids ...string) {
 func (f *fakeFleet) mustBeOffOnPve1(want ...string) {
 	f.T.Helper()
 	var got []string
-	f.locked(func() {
+	f.withLock(func() {
 		for _, vm := range f.agents["pve1"].vms {
 			if vm.power != homelabv1.Power_POWER_RUNNING {
 				got = append(got, vm.name)
@@ -55,8 +55,8 @@ func (f *fakeFleet) mustBeOffOnPve1(want ...string) {
 func (f *fakeFleet) mustBeRolledBack(t *testing.T, c *running) {
 	t.Helper()
 	f.mustBeOffOnPve1()
-	if drains := must(c.Store.Drains.All(t.Context())); len(drains)+len(f.rebooted()) > 0 {
-		t.Errorf("drained %v and rebooted %v, want neither", drains, f.rebooted())
+	if drains := must(c.Store.Drains.All(t.Context())); len(drains)+len(f.rebootedHosts()) > 0 {
+		t.Errorf("drained %v and rebooted %v, want neither", drains, f.rebootedHosts())
 	}
 	if ids := c.problems(t); !strings.Contains(fmt.Sprint(ids), "goal-failed") {
 		t.Errorf("problems are %v, want goal-failed", ids)
@@ -68,7 +68,7 @@ func (r *running) problemList(t *testing.T) problem.List {
 	return problem.Of(must(r.watcher.Status(t.Context(), true, true)), r.Now())
 }
 
-func TestAHostUpdateThatFailsBeforeItsRebootRestoresService(t *testing.T) {
+func TestHostUpdateThatFailsBeforeItsRebootRestoresService(t *testing.T) {
 	t.Parallel()
 	for _, step := range []string{"install/pve1/k3s-1", "install/pve1/trial-1", "stop/pve1/k3s-1", "stop/pve1/trial-1", "reboot/pve1"} {
 		t.Run(step, func(t *testing.T) {
@@ -76,53 +76,53 @@ func TestAHostUpdateThatFailsBeforeItsRebootRestoresService(t *testing.T) {
 			f, c := sharedHost(t)
 			f.offerKernel("k3s-1", "trial-1")
 			f.refuseSteps(step)
-			o := c.ask(t.Context(), updateOfAll())
+			o := c.sendApply(t.Context(), updateOfAll())
 			if o.summary.GetFailed()+o.summary.GetSkipped() == 0 {
 				t.Errorf("the last summary is %v (%v), want it to report unfinished work", o.summary, o.err)
 			}
-			if strings.HasPrefix(step, "install/") && f.ran("stop") {
+			if strings.HasPrefix(step, "install/") && f.hasRunStep("stop") {
 				t.Errorf("steps are %v, want no stop before all installations have succeeded", f.steps)
 			}
 			f.mustBeRolledBack(t, c)
 
 			f.fail = nil
-			c.ask(t.Context(), updateOfAll()).did(t)
+			c.sendApply(t.Context(), updateOfAll()).mustBeComplete(t)
 			f.mustBeBehind()
 			c.mustHaveNoGoal(t)
 		})
 	}
 }
 
-func TestABackupThatBeginsBetweenTwoSpecsRestoresService(t *testing.T) {
+func TestBackupThatBeginsBetweenTwoSpecsRestoresService(t *testing.T) {
 	t.Parallel()
 	f, c := sharedHost(t)
-	f.before(homelabv1.Action_ACTION_STOP, func() {
-		f.locked(func() { f.agents["pve1"].system.busy = "a backup is running" })
+	f.beforeFirstStep(homelabv1.Action_ACTION_STOP, func() {
+		f.withLock(func() { f.agents["pve1"].system.busy = "a backup is running" })
 	})
-	c.ask(t.Context(), updateOfAll())
+	c.sendApply(t.Context(), updateOfAll())
 	f.mustBeRolledBack(t, c)
 }
 
-func TestARollbackSurvivesARestartOfTheController(t *testing.T) {
+func TestRollbackSurvivesARestartOfTheController(t *testing.T) {
 	t.Parallel()
 	f, c := sharedHost(t)
 	f.refuseSteps("reboot/pve1")
-	c = f.killedAt(t, c, updateOfAll(), "before start/pve1/trial-1")
+	c = f.runAndKillAt(t, c, updateOfAll(), "before start/pve1/trial-1")
 	f.fail = nil
 	c.reconcileOnce(t)
 	f.mustBeRolledBack(t, c)
 }
 
-func TestAnExpiredHostUpdateRestoresService(t *testing.T) {
+func TestExpiredHostUpdateRestoresService(t *testing.T) {
 	t.Parallel()
 	f, c := sharedHost(t)
-	c = f.killedAt(t, c, updateOfAll(), "after stop/pve1/trial-1")
+	c = f.runAndKillAt(t, c, updateOfAll(), "after stop/pve1/trial-1")
 	f.clock.advance(2 * day)
 	c.reconcileOnce(t)
 	f.mustBeRolledBack(t, c)
 }
 
-func TestAClusterThatAFailedRebootLeavesOffIsCritical(t *testing.T) {
+func TestClusterThatAFailedRebootLeavesOffIsCritical(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		fault func(*fakeFleet)
@@ -131,7 +131,7 @@ func TestAClusterThatAFailedRebootLeavesOffIsCritical(t *testing.T) {
 		"the server does not start":   {func(f *fakeFleet) { f.refuseSteps("reboot/pve1", "start/pve1/k3s-1") }, []string{"k3s-1"}},
 		"the reboot may be under way": {func(f *fakeFleet) { f.failAt(homelabv1.Action_ACTION_REBOOT) }, []string{"k3s-1", "trial-1"}},
 		"the server does not start after the reboot": {func(f *fakeFleet) {
-			f.locked(func() { f.agents["pve1"].vms[201].broken = true })
+			f.withLock(func() { f.agents["pve1"].vms[201].broken = true })
 			f.refuseSteps("start/pve1/k3s-1")
 		}, []string{"k3s-1"}},
 	} {
@@ -139,7 +139,7 @@ func TestAClusterThatAFailedRebootLeavesOffIsCritical(t *testing.T) {
 			t.Parallel()
 			f, c := sharedHost(t)
 			tc.fault(f)
-			c.ask(t.Context(), updateOfAll())
+			c.sendApply(t.Context(), updateOfAll())
 
 			f.mustBeOffOnPve1(tc.off...)
 			all := c.problemList(t)
@@ -152,34 +152,34 @@ func TestAClusterThatAFailedRebootLeavesOffIsCritical(t *testing.T) {
 	}
 }
 
-func TestAFailedRebootKeepsTheDrainOfAPerson(t *testing.T) {
+func TestFailedRebootKeepsTheDrainOfAPerson(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
-	c.ask(t.Context(), drainOf("pve1")).did(t)
+	f, c := newUpdatableFleet(t, webSpec())
+	c.sendApply(t.Context(), drainOf("pve1")).mustBeComplete(t)
 	f.offerKernel("pve1")
 	f.refuseSteps("reboot/pve1")
-	c.ask(t.Context(), updateOf("pve1"))
+	c.sendApply(t.Context(), updateOf("pve1"))
 	f.mustBeOffOnPve1("web-1")
 	c.mustHaveProblem(t, "goal-failed", true)
 	c.mustHaveProblem(t, "host-overdue:pve1", false)
 }
 
-func TestADrainedHostRebootsEvenIfItsInstallationAsksForNoReboot(t *testing.T) {
+func TestDrainedHostRebootsEvenIfItsInstallationAsksForNoReboot(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
-	c.ask(t.Context(), drainOf("pve1")).did(t)
+	f, c := newUpdatableFleet(t, webSpec())
+	c.sendApply(t.Context(), drainOf("pve1")).mustBeComplete(t)
 	f.offerKernel("pve1")
-	f.before(homelabv1.Action_ACTION_HOST_INSTALL, func() {
-		f.locked(func() { f.agents["pve1"].system.pinned = true })
+	f.beforeFirstStep(homelabv1.Action_ACTION_HOST_INSTALL, func() {
+		f.withLock(func() { f.agents["pve1"].system.pinned = true })
 	})
-	c.ask(t.Context(), updateOf("pve1"))
-	if got := f.rebooted(); !slices.Equal(got, []string{"pve1"}) {
+	c.sendApply(t.Context(), updateOf("pve1"))
+	if got := f.rebootedHosts(); !slices.Equal(got, []string{"pve1"}) {
 		t.Errorf("rebooted %v, want pve1", got)
 	}
 	f.mustBeOffOnPve1()
 }
 
-func TestASkippedGuestRollsNothingBackAndStatusNamesTheRun(t *testing.T) {
+func TestSkippedGuestRollsNothingBackAndStatusNamesTheRun(t *testing.T) {
 	t.Parallel()
 	for name, skip := range map[string]func(*fakeVM){
 		"protected":  func(vm *fakeVM) { vm.protected = true },
@@ -187,9 +187,9 @@ func TestASkippedGuestRollsNothingBackAndStatusNamesTheRun(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f, c := maintainable(t, fleettest.Spec(3))
+			f, c := newUpdatableFleet(t, fleettest.Spec(3))
 			f.offerKernel("pve1", "k3s-1")
-			f.locked(func() {
+			f.withLock(func() {
 				skip(f.agents["pve1"].vms[201])
 				f.agents["pve1"].staysOff = true
 			})
@@ -200,18 +200,18 @@ func TestASkippedGuestRollsNothingBackAndStatusNamesTheRun(t *testing.T) {
 			f.whileWaiting = func() {
 				once.Do(func() {
 					during = c.problemList(t)
-					uncordoned = f.ran("uncordon")
-					f.locked(f.agents["pve1"].switchOn)
+					uncordoned = f.hasRunStep("uncordon")
+					f.withLock(f.agents["pve1"].switchOn)
 				})
 			}
-			o := c.ask(t.Context(), updateOfAll())
+			o := c.sendApply(t.Context(), updateOfAll())
 
 			said := fmt.Sprint(o.events)
 			if uncordoned {
 				t.Error("a Node was uncordoned during the reboot, want no rollback")
 			}
 			expect.Absent(t, said, "not reboot")
-			if got := f.rebooted(); len(got) != 1 {
+			if got := f.rebootedHosts(); len(got) != 1 {
 				t.Errorf("rebooted = %v, want one", got)
 			}
 			said = fmt.Sprint(during)

@@ -18,8 +18,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// lose drops all that a controller remembers; it must be down.
-func (f *fakeFleet) lose() {
+// deleteControllerState drops all that a controller remembers; it must be down.
+func (f *fakeFleet) deleteControllerState() {
 	f.T.Helper()
 	if err := os.RemoveAll(filepath.Join(f.Dir, "state")); err != nil {
 		f.T.Fatal(err)
@@ -32,8 +32,8 @@ func TestDataDisksOutliveTheLossOfTheStoreInTheMiddleOfARecreation(t *testing.T)
 		t.Run(verb, func(t *testing.T) {
 			t.Parallel()
 			f := newFleet(t, hostNames(3)...)
-			first := whole(t, f)
-			f.stopped()
+			first := newAppliedCluster(t, f)
+			f.stopSecondServer()
 			killed := make(chan struct{})
 			f.at = func(when, _ string, s *homelabv1.Step) {
 				if when == "after" && verbOf(s) == verb {
@@ -50,10 +50,10 @@ func TestDataDisksOutliveTheLossOfTheStoreInTheMiddleOfARecreation(t *testing.T)
 			<-killed
 			first.kill()
 
-			f.lose()
-			c := f.up()
-			c.apply(t.Context(), withDisk(), "", true).did(t)
-			f.well(3, 3)
+			f.deleteControllerState()
+			c := f.startController()
+			c.apply(t.Context(), withDisk(), "", true).mustBeComplete(t)
+			f.mustBeHealthy(3, 3)
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			vm := f.agents["pve2"].vms[202]
@@ -67,16 +67,16 @@ func TestDataDisksOutliveTheLossOfTheStoreInTheMiddleOfARecreation(t *testing.T)
 	}
 }
 
-func TestAMemberKeepsItsRoleAfterTheLossOfTheStore(t *testing.T) {
+func TestNodeKeepsItsRoleAfterTheLossOfTheStore(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	whole(t, f).kill()
-	f.lose()
-	c := f.up()
+	newAppliedCluster(t, f).kill()
+	f.deleteControllerState()
+	c := f.startController()
 	text := withDisk()
 	last := bytes.LastIndex(text, []byte("role: server"))
 	o := c.apply(t.Context(), slices.Concat(text[:last], []byte("role: agent"), text[last+len("role: server"):]), "", true)
-	g := c.guest(t, "k3s-3")
+	g := c.guestRecord(t, "k3s-3")
 	o.mustRun(t)
 	if !g.Joined {
 		t.Error("Joined = false, want true")
@@ -86,27 +86,27 @@ func TestAMemberKeepsItsRoleAfterTheLossOfTheStore(t *testing.T) {
 	}
 }
 
-func TestAnAdoptedVMIsKnownByItsMarkAfterTheLossOfTheStore(t *testing.T) {
+func TestAdoptedVMIsKnownByItsMarkAfterTheLossOfTheStore(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.agents["pve1"].vms[201] = &fakeVM{
 		id: &homelabv1.Identity{Vmid: 201, Uuid: "99999999-2222-4333-8444-555555555555"}, name: "k3s-1", power: homelabv1.Power_POWER_RUNNING, booted: true,
 		hw: &homelabv1.Hardware{Cpus: 2, MemoryBytes: 2 << 30}, address: "10.0.0.11",
 	}
-	c := f.up()
-	c.apply(t.Context(), standalone(), "", true)
-	c.operate(t, opAdopt, "k3s-1").did(t)
+	c := f.startController()
+	c.apply(t.Context(), standaloneSpec(), "", true)
+	c.runOperation(t, opAdopt, "k3s-1").mustBeComplete(t)
 
 	c.kill()
-	f.lose()
-	c = f.up()
-	o := c.apply(t.Context(), standalone(), "", true)
+	f.deleteControllerState()
+	c = f.startController()
+	o := c.apply(t.Context(), standaloneSpec(), "", true)
 	o.mustRun(t)
 	if got := o.summary.GetFailed() + o.summary.GetRefused(); got != 0 {
 		t.Fatalf("failed or refused steps = %v, want 0\n%s", got, o.notes())
 	}
 
-	rec := c.guest(t, "k3s-1")
+	rec := c.guestRecord(t, "k3s-1")
 	if rec.Generation != 0 {
 		t.Errorf("rec.Generation = %v, want 0", rec.Generation)
 	}
@@ -125,24 +125,24 @@ func TestAnAdoptedVMIsKnownByItsMarkAfterTheLossOfTheStore(t *testing.T) {
 	}
 }
 
-func TestAGuestThatTheSpecDroppedIsKnownByItsMarkAfterTheLossOfTheStore(t *testing.T) {
+func TestGuestThatTheSpecDroppedIsKnownByItsMarkAfterTheLossOfTheStore(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(2), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(2), "", true).mustBeComplete(t)
 	f.mu.Lock()
 	vm := f.agents["pve2"].vms[202]
 	f.mu.Unlock()
 
 	c.kill()
-	f.lose()
-	c = f.up()
+	f.deleteControllerState()
+	c = f.startController()
 	o := c.apply(t.Context(), fleettest.Spec(1), "", true)
 	o.mustRun(t)
 	if o.summary.GetDone() != 0 {
 		t.Fatalf("done steps = %v, want 0", o.summary.GetDone())
 	}
-	if rec := c.guest(t, "k3s-2"); rec.UUID != "" {
+	if rec := c.guestRecord(t, "k3s-2"); rec.UUID != "" {
 		t.Errorf("on a host that the Spec does not name either: %+v", rec)
 	}
 
@@ -151,7 +151,7 @@ func TestAGuestThatTheSpecDroppedIsKnownByItsMarkAfterTheLossOfTheStore(t *testi
 	f.agents["pve1"].vms[202] = vm
 	f.mu.Unlock()
 	c.apply(t.Context(), fleettest.Spec(1), "", true)
-	rec := c.guest(t, "k3s-2")
+	rec := c.guestRecord(t, "k3s-2")
 	if rec.UUID != vm.id.GetUuid() {
 		t.Errorf("rec.UUID = %v, want %v", rec.UUID, vm.id.GetUuid())
 	}
@@ -163,7 +163,7 @@ func TestAGuestThatTheSpecDroppedIsKnownByItsMarkAfterTheLossOfTheStore(t *testi
 	}
 }
 
-func TestAGuestOnAHostThatTheSpecLeavesAloneIsNotCreatedAgain(t *testing.T) {
+func TestGuestOnAHostThatTheSpecLeavesAloneIsNotCreatedAgain(t *testing.T) {
 	t.Parallel()
 	both := string(fleettest.Spec(2))
 	moved := strings.Replace(both, "host: pve2", "host: pve1", 1)
@@ -175,12 +175,12 @@ func TestAGuestOnAHostThatTheSpecLeavesAloneIsNotCreatedAgain(t *testing.T) {
 			t.Parallel()
 			f := newFleet(t, hostNames(2)...)
 			f.apart = true
-			first := f.up()
-			first.apply(t.Context(), []byte(both), "", true).did(t)
+			first := f.startController()
+			first.apply(t.Context(), []byte(both), "", true).mustBeComplete(t)
 
 			first.kill()
-			f.lose()
-			second := f.up()
+			f.deleteControllerState()
+			second := f.startController()
 			must(second.watcher.Status(t.Context(), true, false))
 
 			o := second.apply(t.Context(), []byte(strings.Replace(c.text, "vmid: 202", "vmid: 203", 1)), "", true)
@@ -193,7 +193,7 @@ func TestAGuestOnAHostThatTheSpecLeavesAloneIsNotCreatedAgain(t *testing.T) {
 	}
 }
 
-func TestARecordFromABackupGivesWayToTheClusterThatRuns(t *testing.T) {
+func TestRunningClusterOverridesRecordFromBackup(t *testing.T) {
 	t.Parallel()
 	for uid, sameID := range map[string]bool{"first": true, "second": false} {
 		t.Run(uid, func(t *testing.T) {
@@ -201,7 +201,7 @@ func TestARecordFromABackupGivesWayToTheClusterThatRuns(t *testing.T) {
 			f := newFleet(t, hostNames(3)...)
 			f.kubeSystem = "first"
 			f.kubeSystemAt = time.Now()
-			c := whole(t, f)
+			c := newAppliedCluster(t, f)
 			old := must(c.Store.Cluster.Get(t.Context(), store.FirstSpec))
 			old.Id = "its snapshots"
 			if err := errors.Join(c.Store.Cluster.Put(t.Context(), nil, store.FirstSpec, old), c.markStale(t.Context())); err != nil {

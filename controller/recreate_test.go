@@ -26,10 +26,10 @@ func withDisk() []byte {
 	return []byte(strings.Replace(text, "    vmid: 202\n", "    vmid: 202\n    dataDisks: [{slot: scsi1, storage: disks, size: 1GiB}]\n", 1))
 }
 
-// whole makes the three servers of withDisk, and has them remembered.
-func whole(t *testing.T, f *fakeFleet) *running {
+// newAppliedCluster makes the three servers of withDisk, and has them remembered.
+func newAppliedCluster(t *testing.T, f *fakeFleet) *running {
 	t.Helper()
-	c := f.up()
+	c := f.startController()
 	c.apply(t.Context(), withDisk(), "", true).mustComplete(t)
 
 	f.mu.Lock()
@@ -39,8 +39,8 @@ func whole(t *testing.T, f *fakeFleet) *running {
 	return c
 }
 
-// stopped has somebody stop the second server.
-func (f *fakeFleet) stopped() {
+// stopSecondServer has somebody stop the second server.
+func (f *fakeFleet) stopSecondServer() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.powerOff(f.agents["pve2"].vms[202])
@@ -113,7 +113,7 @@ func (f *fakeFleet) mustBeRecreated(before records.Guest, after records.Guest) {
 	}
 }
 
-func (r *running) guest(t *testing.T, name string) records.Guest {
+func (r *running) guestRecord(t *testing.T, name string) records.Guest {
 	t.Helper()
 	guests, err := r.Store.Guests.All(t.Context())
 	if err != nil {
@@ -122,17 +122,17 @@ func (r *running) guest(t *testing.T, name string) records.Guest {
 	return guests[name]
 }
 
-func TestAStoppedServerIsMadeAnewWithItsIdentityAndItsData(t *testing.T) {
+func TestStoppedServerIsRecreatedWithItsIdentityAndItsData(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
-	before := c.guest(t, "k3s-2")
+	c := newAppliedCluster(t, f)
+	before := c.guestRecord(t, "k3s-2")
 
-	f.stopped()
+	f.stopSecondServer()
 	o := c.apply(t.Context(), withDisk(), "", true)
 	o.mustComplete(t)
-	f.well(3, 3)
-	after := c.guest(t, "k3s-2")
+	f.mustBeHealthy(3, 3)
+	after := c.guestRecord(t, "k3s-2")
 	f.mustBeRecreated(before, after)
 	if after.SavedConfig == "" {
 		t.Error("what was saved: after.SavedConfig is empty, want a value")
@@ -213,11 +213,11 @@ func TestAStoppedServerIsMadeAnewWithItsIdentityAndItsData(t *testing.T) {
 	}
 }
 
-func TestAGuestThatIsMuteIsWaitedForAndThenMadeAnew(t *testing.T) {
+func TestUnresponsiveGuestIsAwaitedThenRecreated(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
-	before := c.guest(t, "k3s-2")
+	c := newAppliedCluster(t, f)
+	before := c.guestRecord(t, "k3s-2")
 	text := []byte(strings.Replace(string(withDisk()), "  user: ubuntu\n", "  user: ubuntu\n  timeouts: {unwellAfter: 1s}\n", 1))
 	c.apply(t.Context(), text, "", true).mustPlanNothing(t)
 
@@ -228,7 +228,7 @@ func TestAGuestThatIsMuteIsWaitedForAndThenMadeAnew(t *testing.T) {
 	f.mu.Unlock()
 
 	o := c.apply(t.Context(), text, "", true)
-	o.did(t)
+	o.mustBeComplete(t)
 	waiting := o.texts(homelabv1.EventKind_EVENT_KIND_WAITING)
 	if got := strings.Count(waiting, "\n"); got != 1 {
 		t.Errorf("waiting events = %v, want 1\n%v", got, waiting)
@@ -238,8 +238,8 @@ func TestAGuestThatIsMuteIsWaitedForAndThenMadeAnew(t *testing.T) {
 		t.Error("a guest that hangs was asked to shut down")
 	}
 
-	f.well(3, 3)
-	f.mustBeRecreated(before, c.guest(t, "k3s-2"))
+	f.mustBeHealthy(3, 3)
+	f.mustBeRecreated(before, c.guestRecord(t, "k3s-2"))
 	h, err := c.Store.Histories.All(t.Context())
 	if err != nil {
 		t.Fatalf("Histories.All: %v", err)
@@ -249,13 +249,13 @@ func TestAGuestThatIsMuteIsWaitedForAndThenMadeAnew(t *testing.T) {
 	}
 }
 
-func TestARecreationKilledAtAnyStepBoundaryIsFinishedByTheNextApply(t *testing.T) {
+func TestRecreationKilledAtAnyStepBoundaryIsFinishedByTheNextApply(t *testing.T) {
 	t.Parallel()
 	var boundaries []string
 	{
 		f := newFleet(t, hostNames(3)...)
-		c := whole(t, f)
-		f.stopped()
+		c := newAppliedCluster(t, f)
+		f.stopSecondServer()
 		c.apply(t.Context(), withDisk(), "", true)
 		for _, s := range f.steps {
 			if !strings.HasPrefix(s, "takeback/") {
@@ -272,9 +272,9 @@ func TestARecreationKilledAtAnyStepBoundaryIsFinishedByTheNextApply(t *testing.T
 		t.Run(strings.ReplaceAll(boundary, "/", "-"), func(t *testing.T) {
 			t.Parallel()
 			f := newFleet(t, hostNames(3)...)
-			c := whole(t, f)
-			before := c.guest(t, "k3s-2")
-			f.stopped()
+			c := newAppliedCluster(t, f)
+			before := c.guestRecord(t, "k3s-2")
+			f.stopSecondServer()
 			killed := make(chan struct{})
 			f.at = func(when, _ string, s *homelabv1.Step) {
 				if when+" "+s.GetId() == boundary {
@@ -295,11 +295,11 @@ func TestARecreationKilledAtAnyStepBoundaryIsFinishedByTheNextApply(t *testing.T
 			}
 
 			c.kill()
-			c = f.up()
+			c = f.startController()
 			o = c.apply(t.Context(), withDisk(), "", true)
 			o.mustComplete(t)
-			f.well(3, 3)
-			f.mustBeRecreated(before, c.guest(t, "k3s-2"))
+			f.mustBeHealthy(3, 3)
+			f.mustBeRecreated(before, c.guestRecord(t, "k3s-2"))
 
 			calls := f.calls
 			c.apply(t.Context(), withDisk(), "", true).mustPlanNothing(t)
@@ -310,15 +310,15 @@ func TestARecreationKilledAtAnyStepBoundaryIsFinishedByTheNextApply(t *testing.T
 	}
 }
 
-func TestAnAgentKilledAtAnyStepBoundaryOfARecreationIsWaitedFor(t *testing.T) {
+func TestAgentKilledAtAnyStepBoundaryOfARecreationIsWaitedFor(t *testing.T) {
 	t.Parallel()
 	for _, verb := range []string{"snapshot", "save", "stop", "leave", "detach", "destroy", "create", "attach", "start", "boot", "join"} {
 		t.Run(verb, func(t *testing.T) {
 			t.Parallel()
 			f := newFleet(t, hostNames(3)...)
-			c := whole(t, f)
-			before := c.guest(t, "k3s-2")
-			f.stopped()
+			c := newAppliedCluster(t, f)
+			before := c.guestRecord(t, "k3s-2")
+			f.stopSecondServer()
 
 			restarted := make(chan struct{})
 			f.at = func(when, host string, s *homelabv1.Step) {
@@ -327,20 +327,20 @@ func TestAnAgentKilledAtAnyStepBoundaryOfARecreationIsWaitedFor(t *testing.T) {
 					case <-restarted:
 					default:
 						close(restarted)
-						f.stop(host) // the answer is lost
-						f.start(host)
+						f.stopAgent(host) // the answer is lost
+						f.startAgent(host)
 					}
 				}
 			}
 
-			c.apply(t.Context(), withDisk(), "", true).did(t)
+			c.apply(t.Context(), withDisk(), "", true).mustBeComplete(t)
 			select {
 			case <-restarted:
 			default:
 				t.Fatal("never came to it")
 			}
-			f.well(3, 3)
-			f.mustBeRecreated(before, c.guest(t, "k3s-2"))
+			f.mustBeHealthy(3, 3)
+			f.mustBeRecreated(before, c.guestRecord(t, "k3s-2"))
 		})
 	}
 }
@@ -348,8 +348,8 @@ func TestAnAgentKilledAtAnyStepBoundaryOfARecreationIsWaitedFor(t *testing.T) {
 func TestQuorumIsCheckedRightBeforeAStep(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
-	f.stopped()
+	c := newAppliedCluster(t, f)
+	f.stopSecondServer()
 	f.at = func(when, _ string, s *homelabv1.Step) {
 		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_STOP {
 			f.mu.Lock()
@@ -382,10 +382,10 @@ func TestQuorumIsCheckedRightBeforeAStep(t *testing.T) {
 }
 
 // A Node that was cordoned stays so: none is drained whose guest is not stopped after.
-func TestNoNodeIsDrainedWhoseGuestMustNotBeStopped(t *testing.T) {
+func TestDrainSkipsNodeWhoseGuestMustNotBeStopped(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	f.at = func(when, _ string, s *homelabv1.Step) {
 		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_SAVE {
 			f.mu.Lock()
@@ -394,7 +394,7 @@ func TestNoNodeIsDrainedWhoseGuestMustNotBeStopped(t *testing.T) {
 		}
 	}
 
-	o := c.operate(t, opRecreate, "k3s-2")
+	o := c.runOperation(t, opRecreate, "k3s-2")
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	failed := o.failures()
@@ -409,7 +409,7 @@ func TestNoNodeIsDrainedWhoseGuestMustNotBeStopped(t *testing.T) {
 func TestQuorumIsCheckedAgainBeforeAStopIsRetried(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	sent := 0
 	f.at = func(when, _ string, s *homelabv1.Step) {
 		if when == "before" && s.GetAction() == homelabv1.Action_ACTION_STOP {
@@ -428,7 +428,7 @@ func TestQuorumIsCheckedAgainBeforeAStopIsRetried(t *testing.T) {
 		return nil
 	}
 
-	o := c.operate(t, opRecreate, "k3s-2")
+	o := c.runOperation(t, opRecreate, "k3s-2")
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	failed := o.failures()
@@ -438,11 +438,11 @@ func TestQuorumIsCheckedAgainBeforeAStopIsRetried(t *testing.T) {
 	expect.Contains(t, failed, "quorum")
 }
 
-func TestAPauseInTheMiddleBeginsNoNewStep(t *testing.T) {
+func TestPauseInTheMiddleBeginsNoNewStep(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
-	f.stopped()
+	c := newAppliedCluster(t, f)
+	f.stopSecondServer()
 	var paused string
 	f.at = func(when, _ string, s *homelabv1.Step) {
 		if when == "before" && s.GetAction() == homelabv1.Action_ACTION_SAVE {
@@ -485,13 +485,13 @@ func TestAPauseInTheMiddleBeginsNoNewStep(t *testing.T) {
 
 	c.resumeNow(t, "")
 	c.apply(t.Context(), withDisk(), "", true).mustComplete(t)
-	f.well(3, 3)
+	f.mustBeHealthy(3, 3)
 }
 
-func TestADiskThatComesAfterThePlanStopsTheRecreationBeforeTheDrain(t *testing.T) {
+func TestDiskThatComesAfterThePlanStopsTheRecreationBeforeTheDrain(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	f.at = func(when, _ string, s *homelabv1.Step) {
 		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_SAVE {
 			f.mu.Lock()
@@ -500,7 +500,7 @@ func TestADiskThatComesAfterThePlanStopsTheRecreationBeforeTheDrain(t *testing.T
 		}
 	}
 
-	o := c.operate(t, opRecreate, "k3s-2")
+	o := c.runOperation(t, opRecreate, "k3s-2")
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	failed := o.failures()
@@ -511,15 +511,15 @@ func TestADiskThatComesAfterThePlanStopsTheRecreationBeforeTheDrain(t *testing.T
 }
 
 // Something in the cluster may rely on the name eth0, which only the network data of Proxmox gives.
-func TestARepairKeepsTheNetworkDataOfAnEarlierRelease(t *testing.T) {
+func TestRepairKeepsTheNetworkDataOfAnEarlierRelease(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	f.writesNetworkData.Store(true)
 	gotOurs := func() bool { return f.agents["pve2"].asked["create/pve2/k3s-2"].GetWant().GetOwnNetworkData() }
 	repair := func() {
-		f.stopped()
-		c.apply(t.Context(), withDisk(), "", true).did(t)
+		f.stopSecondServer()
+		c.apply(t.Context(), withDisk(), "", true).mustBeComplete(t)
 	}
 
 	repair()
@@ -527,7 +527,7 @@ func TestARepairKeepsTheNetworkDataOfAnEarlierRelease(t *testing.T) {
 		t.Error("a repair renames its interface")
 	}
 
-	o := c.operate(t, opRecreate, "k3s-2")
+	o := c.runOperation(t, opRecreate, "k3s-2")
 	if !gotOurs() {
 		t.Error("a recreation that a person asked for: the guest has the network data of Proxmox, want ours")
 	}

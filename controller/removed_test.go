@@ -17,7 +17,7 @@ import (
 )
 
 // host is what Status says of a host; nil when it does not name it.
-func (r *running) shown(t *testing.T, name string) *homelabv1.HostStatus {
+func (r *running) hostStatus(t *testing.T, name string) *homelabv1.HostStatus {
 	t.Helper()
 	resp, err := r.client.Status(t.Context(), &controllerv1.StatusRequest{Fresh: true})
 	if err != nil {
@@ -53,15 +53,15 @@ func (r *running) revokeAgent(t *testing.T, f *fakeFleet, host string) {
 	})
 }
 
-func TestAHostThatWasRemovedIsShownAsLongAsTheSpecNamesIt(t *testing.T) {
+func TestHostThatWasRemovedIsShownAsLongAsTheSpecNamesIt(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	f.issuing()
-	c := f.up()
+	f.installIssuingCA()
+	c := f.startController()
 	if o := c.apply(t.Context(), fleettest.Spec(2), "", true); o.err != nil {
 		t.Fatal(o.err)
 	}
-	if got := c.shown(t, "pve3"); got.GetState() != homelabv1.HostState_HOST_STATE_ONLINE {
+	if got := c.hostStatus(t, "pve3"); got.GetState() != homelabv1.HostState_HOST_STATE_ONLINE {
 		t.Fatalf("pve3 = %v, want it online", got)
 	}
 
@@ -73,10 +73,10 @@ func TestAHostThatWasRemovedIsShownAsLongAsTheSpecNamesIt(t *testing.T) {
 	c.revokeAgent(t, f, "pve2")
 	c.revokeAgent(t, f, "pve3")
 	// Both are alive in the gossip still, and pve2's agent runs on.
-	if got := c.shown(t, "pve3"); got != nil {
+	if got := c.hostStatus(t, "pve3"); got != nil {
 		t.Errorf("the Spec does not name it: %v", got)
 	}
-	got := c.shown(t, "pve2")
+	got := c.hostStatus(t, "pve2")
 	if got.GetState() != homelabv1.HostState_HOST_STATE_AGENT_GONE {
 		t.Errorf("the Spec names it: got.State = %v, want HOST_STATE_AGENT_GONE", got.GetState())
 	}
@@ -104,59 +104,59 @@ func TestAHostThatWasRemovedIsShownAsLongAsTheSpecNamesIt(t *testing.T) {
 			t.Error("pve3 has a last observation, want none")
 		}
 		c.kill()
-		c = f.up()
+		c = f.startController()
 	}
-	got = c.shown(t, "pve2")
+	got = c.hostStatus(t, "pve2")
 	if got.GetState() != homelabv1.HostState_HOST_STATE_AGENT_GONE {
 		t.Errorf("after a restart: got.State = %v, want HOST_STATE_AGENT_GONE", got.GetState())
 	}
 	expect.Contains(t, got.GetReason(), "removed")
 
 	// Enrolled again it is as before.
-	f.stop("pve3")
+	f.stopAgent("pve3")
 	f.Issue(f.CA, pki.RoleAgent, "pve3", time.Now(), time.Hour)
-	f.start("pve3")
-	f.eventually(func() bool { return c.shown(t, "pve3").GetState() == homelabv1.HostState_HOST_STATE_ONLINE })
+	f.startAgent("pve3")
+	f.eventually(func() bool { return c.hostStatus(t, "pve3").GetState() == homelabv1.HostState_HOST_STATE_ONLINE })
 }
 
-func TestAnAgentThatMissedANewRootIsToldApartFromOneThatIsGone(t *testing.T) {
+func TestAgentThatMissedANewRootIsToldApartFromOneThatIsGone(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(2), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(2), "", true).mustBeComplete(t)
 	other, err := pki.NextCA(f.CA.Certificate(), time.Hour, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.stop("pve2")
+	f.stopAgent("pve2")
 	f.Issue(other, pki.RoleAgent, "pve2", time.Now(), time.Hour)
-	f.start("pve2")
-	f.eventually(func() bool { return c.shown(t, "pve2").GetOtherRoot() })
-	if reason := c.shown(t, "pve2").GetReason(); !strings.HasSuffix(reason, " --replace") {
+	f.startAgent("pve2")
+	f.eventually(func() bool { return c.hostStatus(t, "pve2").GetOtherRoot() })
+	if reason := c.hostStatus(t, "pve2").GetReason(); !strings.HasSuffix(reason, " --replace") {
 		t.Errorf("a plan would say: %s", reason)
 	}
-	f.stop("pve2")
-	f.eventually(func() bool { return !c.shown(t, "pve2").GetOtherRoot() })
+	f.stopAgent("pve2")
+	f.eventually(func() bool { return !c.hostStatus(t, "pve2").GetOtherRoot() })
 }
 
-func TestAnAgentsExpiredCertificateIsNamed(t *testing.T) {
+func TestExpiredAgentCertificateIsNamed(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(2), "", true).did(t)
-	f.stop("pve2")
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(2), "", true).mustBeComplete(t)
+	f.stopAgent("pve2")
 	f.Issue(f.CA, pki.RoleAgent, "pve2", time.Now().Add(-time.Hour), time.Minute)
-	f.start("pve2")
-	f.eventually(func() bool { return c.shown(t, "pve2").GetCertificateExpired() != nil })
+	f.startAgent("pve2")
+	f.eventually(func() bool { return c.hostStatus(t, "pve2").GetCertificateExpired() != nil })
 	c.mustHaveProblem(t, "agent-expired:pve2", true)
-	if reason := c.shown(t, "pve2").GetReason(); !strings.HasSuffix(reason, " --replace") {
+	if reason := c.hostStatus(t, "pve2").GetReason(); !strings.HasSuffix(reason, " --replace") {
 		t.Errorf("a plan would say: %s", reason)
 	}
-	f.stop("pve2")
+	f.stopAgent("pve2")
 	f.Issue(f.CA, pki.RoleAgent, "pve2", time.Now(), time.Hour)
-	f.start("pve2")
-	f.eventually(func() bool { return c.shown(t, "pve2").GetState() == homelabv1.HostState_HOST_STATE_ONLINE })
-	if at := c.shown(t, "pve2").GetCertificateExpired(); at != nil {
+	f.startAgent("pve2")
+	f.eventually(func() bool { return c.hostStatus(t, "pve2").GetState() == homelabv1.HostState_HOST_STATE_ONLINE })
+	if at := c.hostStatus(t, "pve2").GetCertificateExpired(); at != nil {
 		t.Errorf("with a new certificate: %v", at)
 	}
 }

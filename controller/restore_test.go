@@ -12,10 +12,10 @@ import (
 
 func TestRestoreRemembersServersOutsideTheSpec(t *testing.T) {
 	t.Parallel()
-	f, c, req := restorable(t)
+	f, c, req := newRestorableCluster(t)
 	req.Digest = ""
 	req.Yes = true
-	f.locked(func() {
+	f.withLock(func() {
 		f.nodes["pi"] = &homelabv1.Node{Name: "pi", Ready: yesFact(), Server: true, Address: "10.0.0.99", Version: f.nodes["k3s-1"].GetVersion()}
 		f.members["pi"] = &homelabv1.EtcdMember{Id: "ff", Name: "pi-0a1b2c3d", Healthy: yesFact()}
 	})
@@ -23,34 +23,34 @@ func TestRestoreRemembersServersOutsideTheSpec(t *testing.T) {
 		t.Errorf("problems = %v, want only a note about the restore", ids)
 	}
 
-	f.locked(func() { f.silentLooks = 1000 })
+	f.withLock(func() { f.silentLooks = 1000 })
 	c.kill()
-	c = f.up()
+	c = f.startController()
 	cluster := must(c.watcher.Status(t.Context(), true, true)).GetCluster()
 	if got := cluster.GetVoterCount().GetAll(); got != 4 {
 		t.Errorf("servers = %d, want 4", got)
 	}
 	expect.Contains(t, cluster.GetRehearsal().GetRemark().GetText(), "outside the Spec: pi")
-	expect.Contains(t, c.ask(t.Context(), req).plan.String(), "pi (10.0.0.99) may be running", "--despite pi")
-	if f.ran("halt") {
+	expect.Contains(t, c.sendApply(t.Context(), req).plan.String(), "pi (10.0.0.99) may be running", "--despite pi")
+	if f.hasRunStep("halt") {
 		t.Error("k3s was stopped, want a refusal")
 	}
 
 	req.Operation.Despite = []string{"pie"}
-	expect.Error(t, c.ask(t.Context(), req).err, errdefs.ErrNotFound, "pie is not a server outside the Spec")
+	expect.Error(t, c.sendApply(t.Context(), req).err, errdefs.ErrNotFound, "pie is not a server outside the Spec")
 }
 
 func TestRehearsalNeedsOneUsableCopyOfTheSnapshot(t *testing.T) {
 	t.Parallel()
-	f, c, _ := restorable(t)
+	f, c, _ := newRestorableCluster(t)
 	hosts := must(c.Store.Snapshots.Get(t.Context(), store.FirstSpec)).Hosts
 
-	f.locked(func() { f.agents[hosts[0]].snapshotFault = "damaged" })
+	f.withLock(func() { f.agents[hosts[0]].snapshotFault = "damaged" })
 	if ids := c.problems(t); len(ids) > 0 {
 		t.Errorf("with one damaged copy: problems = %v, want none", ids)
 	}
 
-	f.locked(func() { f.agents[hosts[1]].snapshotFault = "damaged" })
+	f.withLock(func() { f.agents[hosts[1]].snapshotFault = "damaged" })
 	if ids := c.problems(t); !slices.Equal(ids, []string{"restore-blocked"}) {
 		t.Errorf("with two damaged copies: problems = %v, want restore-blocked", ids)
 	}
@@ -58,13 +58,13 @@ func TestRehearsalNeedsOneUsableCopyOfTheSnapshot(t *testing.T) {
 
 func TestRehearsalReportsAnObstacleButNoHostThatIsOff(t *testing.T) {
 	t.Parallel()
-	f, c, _ := restorable(t)
-	f.locked(func() { f.agents["pve2"].vms[202].protected = true })
+	f, c, _ := newRestorableCluster(t)
+	f.withLock(func() { f.agents["pve2"].vms[202].protected = true })
 	if ids := c.problems(t); !slices.Contains(ids, "restore-blocked") {
 		t.Errorf("with a protected server: problems = %v, want restore-blocked", ids)
 	}
 
-	f.locked(func() { f.agents["pve2"].off = true })
+	f.withLock(func() { f.agents["pve2"].off = true })
 	if ids := c.problems(t); len(ids) == 0 || slices.Contains(ids, "restore-blocked") {
 		t.Errorf("with a host that is off: problems = %v, want only those of the host", ids)
 	}
@@ -72,25 +72,25 @@ func TestRehearsalReportsAnObstacleButNoHostThatIsOff(t *testing.T) {
 
 func TestRestoreNeverGuessesTheSavedAgentToken(t *testing.T) {
 	t.Parallel()
-	f, c, req := restorable(t)
-	f.locked(func() {
+	f, c, req := newRestorableCluster(t)
+	f.withLock(func() {
 		for _, a := range f.agents {
 			a.savedAgentTokenErr = errdefs.Errorf(errdefs.ErrRefused, "disk error")
 		}
 	})
-	c.ask(t.Context(), req)
-	if f.ran("restore") {
+	c.sendApply(t.Context(), req)
+	if f.hasRunStep("restore") {
 		t.Fatal("the cluster was restored, want it to wait for the token")
 	}
 
 	const token = "K10" + caOfToken + "::node:zebra"
-	f.locked(func() {
+	f.withLock(func() {
 		f.agents["pve3"].savedAgentToken = token
 		f.agents["pve3"].savedAgentTokenErr = nil
 	})
 	req.Digest = ""
 	req.Yes = true
-	c.ask(t.Context(), req).did(t)
+	c.sendApply(t.Context(), req).mustBeComplete(t)
 	if got := string(f.agents["pve1"].asked["restore/pve1/k3s-1"].GetAgentToken()); got != token {
 		t.Errorf("agent token = %q, want %q", got, token)
 	}

@@ -28,9 +28,9 @@ func (r *running) reconcileOnce(t *testing.T) {
 // mustStayIdle fails the test if the controller starts a run by itself.
 func (r *running) mustStayIdle(t *testing.T) {
 	t.Helper()
-	before := r.listed(t)[0]
+	before := r.listRuns(t)[0]
 	r.reconcileOnce(t)
-	if run := r.listed(t)[0]; run.GetRun() != before.GetRun() {
+	if run := r.listRuns(t)[0]; run.GetRun() != before.GetRun() {
 		t.Errorf("it has started %v", run)
 	}
 }
@@ -38,7 +38,7 @@ func (r *running) mustStayIdle(t *testing.T) {
 // lastRunSaid returns the record and the events of the latest run.
 func (r *running) lastRunSaid(t *testing.T) string {
 	t.Helper()
-	run := r.listed(t)[0]
+	run := r.listRuns(t)[0]
 	lines := []string{run.String()}
 	stream := must(r.client.FollowRun(t.Context(), &controllerv1.FollowRunRequest{Run: run.GetRun()}))
 	for {
@@ -66,8 +66,8 @@ func (r *running) problems(t *testing.T) (ids []string) {
 	return ids
 }
 
-// killedAt runs a request, ends the controller before or after a step, and starts the next one.
-func (f *fakeFleet) killedAt(t *testing.T, c *running, req *controllerv1.ApplyRequest, boundary string) *running {
+// runAndKillAt runs a request, ends the controller before or after a step, and starts the next one.
+func (f *fakeFleet) runAndKillAt(t *testing.T, c *running, req *controllerv1.ApplyRequest, boundary string) *running {
 	t.Helper()
 	var killed atomic.Bool
 	f.at = func(when, _ string, s *homelabv1.Step) {
@@ -75,19 +75,19 @@ func (f *fakeFleet) killedAt(t *testing.T, c *running, req *controllerv1.ApplyRe
 			c.reconciler.Shutdown()
 		}
 	}
-	if o := c.ask(t.Context(), req); !killed.Load() {
+	if o := c.sendApply(t.Context(), req); !killed.Load() {
 		t.Fatalf("never came to %s: %v, %v", boundary, o.err, f.steps)
 	}
 	c.kill()
 	f.awaitSteps()
-	return f.up()
+	return f.startController()
 }
 
-func TestARestoreKilledAtAnyStepBoundaryEndsWithoutACommand(t *testing.T) {
+func TestRestoreKilledAtAnyStepBoundaryEndsWithoutACommand(t *testing.T) {
 	t.Parallel()
-	f, c, req := restorable(t)
+	f, c, req := newRestorableCluster(t)
 	f.steps = nil
-	c.ask(t.Context(), req).did(t)
+	c.sendApply(t.Context(), req).mustBeComplete(t)
 	if len(f.steps) < 10 {
 		t.Fatalf("steps = %v, want at least 10", f.steps)
 	}
@@ -96,41 +96,41 @@ func TestARestoreKilledAtAnyStepBoundaryEndsWithoutACommand(t *testing.T) {
 		for _, boundary := range []string{"before " + step, "after " + step} {
 			t.Run(strings.ReplaceAll(boundary, "/", "-"), func(t *testing.T) {
 				t.Parallel()
-				f, c, req := restorable(t)
-				c = f.killedAt(t, c, req, boundary)
+				f, c, req := newRestorableCluster(t)
+				c = f.runAndKillAt(t, c, req, boundary)
 				if ids := c.problems(t); !slices.Contains(ids, "goal-interrupted") {
 					t.Errorf("status does not show the goal: %v", ids)
 				}
 
 				c.reconcileOnce(t)
 				if ids := c.problems(t); len(ids) > 0 {
-					t.Errorf("problems = %v, want none\n%v", ids, c.listed(t)[0])
+					t.Errorf("problems = %v, want none\n%v", ids, c.listRuns(t)[0])
 				}
-				if !f.ran("restore") {
-					t.Errorf("no restore step was sent, want one\n%v", c.listed(t)[0])
+				if !f.hasRunStep("restore") {
+					t.Errorf("no restore step was sent, want one\n%v", c.listRuns(t)[0])
 				}
 				if len(f.members) != 3 {
-					t.Errorf("etcd members = %v, want 3 of them\n%v", f.members, c.listed(t)[0])
+					t.Errorf("etcd members = %v, want 3 of them\n%v", f.members, c.listRuns(t)[0])
 				}
 			})
 		}
 	}
 }
 
-func TestAHalfErasedClusterIsNotHealedAndTheSameCommandFinishesIt(t *testing.T) {
+func TestHalfErasedClusterIsNotHealedAndTheSameCommandFinishesIt(t *testing.T) {
 	t.Parallel()
-	f, c, req := restorable(t)
+	f, c, req := newRestorableCluster(t)
 	req.Spec = bytes.Replace(req.GetSpec(), []byte("name: lab\n"), []byte("name: lab\nheal: auto\n"), 1)
 	req.Digest = ""
 	req.Yes = true
 
-	f.before(homelabv1.Action_ACTION_HALT, func() { c.stopGoal(t) })
-	c.ask(t.Context(), req)
+	f.beforeFirstStep(homelabv1.Action_ACTION_HALT, func() { c.stopGoal(t) })
+	c.sendApply(t.Context(), req)
 	f.mu.Lock()
 	f.powerOff(f.agents["pve2"].vms[202])
 	f.mu.Unlock()
 
-	runs := len(c.listed(t))
+	runs := len(c.listRuns(t))
 	c.reconcileOnce(t)
 	ids := c.problems(t)
 	if want := "restore-unfinished"; !slices.Contains(ids, want) {
@@ -139,7 +139,7 @@ func TestAHalfErasedClusterIsNotHealedAndTheSameCommandFinishesIt(t *testing.T) 
 	if unwanted := "goal-interrupted"; slices.Contains(ids, unwanted) {
 		t.Fatalf("after Ctrl-C: problems = %v, want no %v", ids, unwanted)
 	}
-	if got := c.listed(t); len(got) != runs {
+	if got := c.listRuns(t); len(got) != runs {
 		t.Fatalf("after Ctrl-C: runs = %v, want %v of them", got, runs)
 	}
 	if !c.saysHealWaits(t) {
@@ -147,27 +147,27 @@ func TestAHalfErasedClusterIsNotHealedAndTheSameCommandFinishesIt(t *testing.T) 
 	}
 
 	req.GoalId = "again"
-	c.ask(t.Context(), req).did(t)
+	c.sendApply(t.Context(), req).mustBeComplete(t)
 	if got := c.problems(t); len(got) > 0 {
 		t.Errorf("problems = %v, want none", got)
 	}
-	if !f.ran("restore") {
+	if !f.hasRunStep("restore") {
 		t.Error("no restore step was sent, want one")
 	}
 }
 
-func TestAResumedGoalDestroysNothingThatWasNotConfirmed(t *testing.T) {
+func TestResumedGoalDestroysNothingThatWasNotConfirmed(t *testing.T) {
 	t.Parallel()
-	f, c, renamed := renamable(t)
-	_, req := c.confirmed(t, renamed, nil)
-	c = f.killedAt(t, c, req, "after adopt/pve2/second")
+	f, c, renamed := newRenamableCluster(t)
+	_, req := c.planAndConfirm(t, renamed, nil)
+	c = f.runAndKillAt(t, c, req, "after adopt/pve2/second")
 	f.mu.Lock()
 	f.powerOff(f.agents["pve3"].vms[203])
 	f.mu.Unlock()
 
 	c.reconcileOnce(t)
-	run := c.listed(t)[0]
-	if f.ran("destroy") {
+	run := c.listRuns(t)[0]
+	if f.hasRunStep("destroy") {
 		t.Error("the destroy step was sent, want none")
 	}
 	if run.GetSummary().GetRefused() != 1 {
@@ -178,12 +178,12 @@ func TestAResumedGoalDestroysNothingThatWasNotConfirmed(t *testing.T) {
 	}
 }
 
-func TestAGoalWaitsForItsHostsButNotForEver(t *testing.T) {
+func TestGoalWaitsForItsHostsButNotForEver(t *testing.T) {
 	t.Parallel()
-	f, c, req := restorable(t)
-	c = f.killedAt(t, c, req, "before snapshot/pve1/k3s-1")
+	f, c, req := newRestorableCluster(t)
+	c = f.runAndKillAt(t, c, req, "before snapshot/pve1/k3s-1")
 
-	f.stop("pve3")
+	f.stopAgent("pve3")
 	c.reconcileOnce(t)
 	if goal := must(c.watcher.Status(t.Context(), true, true)).GetSpecState().GetGoal(); !strings.Contains(goal.GetWaits(), "pve3") {
 		t.Fatalf("goal = %v, want it to wait for pve3", goal)
@@ -196,11 +196,11 @@ func TestAGoalWaitsForItsHostsButNotForEver(t *testing.T) {
 		t.Error("exported Spec is missing")
 	}
 
-	f.start("pve3")
+	f.startAgent("pve3")
 	f.clock.advance(time.Hour) // the cluster was in use meanwhile
 	c.reconcileOnce(t)
 	said := c.lastRunSaid(t)
-	if f.ran("halt") {
+	if f.hasRunStep("halt") {
 		t.Error("the halt step was sent, want none")
 	}
 	expect.Contains(t, said, "because it was confirmed")
@@ -210,9 +210,9 @@ func TestAGoalWaitsForItsHostsButNotForEver(t *testing.T) {
 func TestAfterARecoveryHealWaitsForAnApply(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
-	c := f.up()
+	c := f.startController()
 	text := bytes.Replace(fleettest.Spec(4), []byte("name: lab\n"), []byte("name: lab\nheal: auto\n"), 1)
-	c.apply(t.Context(), text, "", true).did(t)
+	c.apply(t.Context(), text, "", true).mustBeComplete(t)
 	if err := c.markRecovered(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -225,17 +225,17 @@ func TestAfterARecoveryHealWaitsForAnApply(t *testing.T) {
 
 	stop()
 	c.reconcileOnce(t)
-	if got := c.listed(t); len(got) != 1 {
+	if got := c.listRuns(t); len(got) != 1 {
 		t.Fatalf("listed = %v, want one", got)
 	}
 	if got, want := c.problems(t), "spec-recovered"; !slices.Contains(got, want) {
 		t.Fatalf("problems = %v, want %v among them", got, want)
 	}
 
-	c.apply(t.Context(), text, "", true).did(t)
+	c.apply(t.Context(), text, "", true).mustBeComplete(t)
 	stop()
 	c.reconcileOnce(t)
-	if got := c.listed(t)[0].GetBy(); got != reconcile.ByHeal {
+	if got := c.listRuns(t)[0].GetBy(); got != reconcile.ByHeal {
 		t.Errorf("listed[0].By = %v, want %v", got, reconcile.ByHeal)
 	}
 	if got, want := c.problems(t), "spec-recovered"; slices.Contains(got, want) {

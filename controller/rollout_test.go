@@ -49,7 +49,7 @@ func TestUpdateStopsAtTheFirstFailedInstallation(t *testing.T) {
 	f.refuseStep("install/pve2/k3s-2")
 	f.mustFailInPart("update --yes")
 	expect.DeepEqual(t, "boots", boots(), []int{1, 0, 0})
-	f.locked(func() { expect.Absent(t, fmt.Sprint(f.steps), "install/pve3/k3s-3") })
+	f.withLock(func() { expect.Absent(t, fmt.Sprint(f.steps), "install/pve3/k3s-3") })
 
 	f.refuseStep("")
 	f.mustRun("update --yes")
@@ -60,7 +60,7 @@ func TestUpdateChangesNoHostIfTheLastOneIsRefused(t *testing.T) {
 	t.Parallel()
 	f := newSweptFleet(t, 3)
 	f.offerKernel("pve1", "pve2", "pve3", "k3s-1")
-	f.locked(func() {
+	f.withLock(func() {
 		f.agents["pve3"].system.removals = []string{"proxmox-ve"}
 		f.steps = nil
 	})
@@ -68,7 +68,7 @@ func TestUpdateChangesNoHostIfTheLastOneIsRefused(t *testing.T) {
 	code, out := f.hlctl(t.Context(), "update", "--hosts", "--yes")
 	expect.Equal(t, "refused", code != 0, true)
 	expect.Contains(t, out, "proxmox-ve")
-	f.locked(func() { expect.None(t, "steps", f.steps) })
+	f.withLock(func() { expect.None(t, "steps", f.steps) })
 }
 
 func TestVerifyFailureProtectsTheOtherGuests(t *testing.T) {
@@ -99,7 +99,7 @@ func TestRecreateFinishesAnUpgradeThatBeganByHand(t *testing.T) {
 	t.Parallel()
 	const next = "v1.35.1+k3s1"
 	f := newSweptFleet(t, 3)
-	f.locked(func() {
+	f.withLock(func() {
 		f.nodes["k3s-1"].Version = next
 		f.nodes["k3s-2"].Version = next
 	})
@@ -109,5 +109,5 @@ func TestRecreateFinishesAnUpgradeThatBeganByHand(t *testing.T) {
 	f.editSpecFile("v1.35.0+k3s1", next)
 	f.mustRun("apply -f homelab.yaml --yes --no-restart")
 	f.mustRun("guests recreate k3s-3 --yes")
-	f.locked(func() { expect.Equal(t, "version", f.nodes["k3s-3"].GetVersion(), next) })
+	f.withLock(func() { expect.Equal(t, "version", f.nodes["k3s-3"].GetVersion(), next) })
 }

@@ -27,9 +27,9 @@ type running struct {
 	viewer  controllerv1.ControllerServiceClient
 }
 
-// up starts a controller on the fleet's state folder; it is ended by the test's
+// startController starts a controller on the fleet's state folder; it is ended by the test's
 // end, or by kill.
-func (f *fakeFleet) up() *running {
+func (f *fakeFleet) startController() *running {
 	f.T.Helper()
 	cfg := Config{
 		Daemon:    config.Daemon{Name: "controller-1", Advertise: "127.0.0.1", State: f.Path("state")},
@@ -102,10 +102,10 @@ type outcome struct {
 }
 
 func (r *running) apply(ctx context.Context, text []byte, digest string, yes bool) outcome {
-	return r.ask(ctx, &controllerv1.ApplyRequest{Spec: text, SpecName: "homelab.yaml", Digest: digest, Yes: yes})
+	return r.sendApply(ctx, &controllerv1.ApplyRequest{Spec: text, SpecName: "homelab.yaml", Digest: digest, Yes: yes})
 }
 
-func (r *running) ask(ctx context.Context, req *controllerv1.ApplyRequest) outcome {
+func (r *running) sendApply(ctx context.Context, req *controllerv1.ApplyRequest) outcome {
 	var o outcome
 	stream, err := r.client.Apply(ctx, req)
 	for o.err = err; o.err == nil; {
@@ -145,8 +145,8 @@ func (o outcome) texts(kind homelabv1.EventKind) string {
 	return b.String()
 }
 
-// well fails the test unless every guest exists once and is a node.
-func (f *fakeFleet) well(guests, servers int) {
+// mustBeHealthy fails the test unless every guest exists once and is a node.
+func (f *fakeFleet) mustBeHealthy(guests, servers int) {
 	f.T.Helper()
 	f.mu.Lock()
 	defer f.mu.Unlock()

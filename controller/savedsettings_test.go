@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/backup"
 )
 
-func TestABackupGetsOnlyFilesWithWhichAControllerStarts(t *testing.T) {
+func TestBackupGetsOnlyFilesWithWhichAControllerStarts(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "heartbeat")
 	cfg := Config{Web: portal.Config{Address: "127.0.0.1:1", Cert: file + ".missing", Key: file + ".missing"}}
 	cfg.Notify.HeartbeatFile = file

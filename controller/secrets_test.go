@@ -77,7 +77,7 @@ func (r *running) answersTo(t *testing.T, c controllerv1.ControllerServiceClient
 		all["Why"] += must(c.Why(ctx, &controllerv1.WhyRequest{Guest: guest})).String()
 	}
 
-	for _, run := range r.listed(t) {
+	for _, run := range r.listRuns(t) {
 		stream, err := c.FollowRun(ctx, &controllerv1.FollowRunRequest{Run: run.GetRun()})
 		for err == nil {
 			var part *controllerv1.FollowRunResponse
@@ -106,7 +106,7 @@ func (r *running) mustShowNoSecret(t *testing.T) {
 
 	shown := r.answersTo(t, r.viewer)
 	shown["problems"] = fmt.Sprintf("%#v", problem.Of(r.watcher.Latest(), r.Now()))
-	shown["metrics"] = fmt.Sprint((&running{Controller: &Controller{metrics: gauges.New(r.watcher.Latest)}}).scraped(t))
+	shown["metrics"] = fmt.Sprint((&running{Controller: &Controller{metrics: gauges.New(r.watcher.Latest)}}).scrapeMetrics(t))
 	queue := must(r.Store.Notices.Change(t.Context(), func(*store.Notices) {})).Queue
 	shown["notifications"] = fmt.Sprint(queue)
 	if !strings.Contains(shown["notifications"], "verify") {
@@ -114,7 +114,7 @@ func (r *running) mustShowNoSecret(t *testing.T) {
 	}
 
 	site := web.New(t.Context(), web.Options{Client: r.viewer, Now: r.Now})
-	lastRun := fmt.Sprint("/runs/", r.listed(t)[0].GetRun())
+	lastRun := fmt.Sprint("/runs/", r.listRuns(t)[0].GetRun())
 	for _, page := range []string{"/", "/hosts/pve1", "/guests/k3s-1", "/runs", "/runs/1", lastRun, "/cluster", "/snapshots", "/images"} {
 		w := httptest.NewRecorder()
 		site.ServeHTTP(w, httptest.NewRequest(http.MethodGet, page, nil))
@@ -139,12 +139,12 @@ func (r *running) storeAsEarlierReleases(t *testing.T, why string) {
 	defer lock.Unlock()
 
 	failed := "verify k3s-1 on pve1: " + why
-	run := r.listed(t)[0]
+	run := r.listRuns(t)[0]
 	run.Result = "Updates of lab: none installed.\nFailed: " + failed
-	own := r.guest(t, "k3s-1")
+	own := r.guestRecord(t, "k3s-1")
 	own.Unverified = true
 	own.VerifyFailure = why
-	other := r.guest(t, "k3s-2")
+	other := r.guestRecord(t, "k3s-2")
 	other.ClusterVerifyFailure = why
 
 	err := errors.Join(
@@ -171,15 +171,15 @@ func (r *running) storeAsEarlierReleases(t *testing.T, why string) {
 	}
 }
 
-func TestNoSecretOfTheSpecReachesAViewer(t *testing.T) {
+func TestSpecSecretsNeverReachAViewer(t *testing.T) {
 	t.Parallel()
 	// Notifications that are refused stay in the queue.
 	phone := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
 	t.Cleanup(phone.Close)
-	f, c := maintainable(t, withOpenWindow(specWithSecrets()), "generic+"+phone.URL)
+	f, c := newUpdatableFleet(t, withOpenWindow(specWithSecrets()), "generic+"+phone.URL)
 
 	f.offerKernel("k3s-1")
-	f.locked(func() {
+	f.withLock(func() {
 		f.describes = true
 		f.fail = func(s *homelabv1.Step) error {
 			if s.GetAction() != homelabv1.Action_ACTION_VERIFY {

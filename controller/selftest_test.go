@@ -20,7 +20,7 @@ import (
 func applySelftest(t *testing.T, c *running) {
 	t.Helper()
 	text := bytes.Replace(plainSpec("probe", 220, 2), []byte("name: probe"), []byte("name: "+spec.SelftestName), 1)
-	c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: text, Yes: true, NewSpec: spec.SelftestName}).did(t)
+	c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: text, Yes: true, NewSpec: spec.SelftestName}).mustBeComplete(t)
 }
 
 func problemKinds(t *testing.T, c *running) (kinds []problem.Kind) {
@@ -35,10 +35,10 @@ func problemKinds(t *testing.T, c *running) (kinds []problem.Kind) {
 	return kinds
 }
 
-func TestTheSpecOfASelftestIsNeverTheDefaultAndLeavesNoRecord(t *testing.T) {
+func TestSpecOfASelftestIsNeverTheDefaultAndLeavesNoRecord(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	f.keeps = true
-	c := f.up()
+	c := f.startController()
 
 	applySelftest(t, c)
 	kinds := problemKinds(t, c)
@@ -49,7 +49,7 @@ func TestTheSpecOfASelftestIsNeverTheDefaultAndLeavesNoRecord(t *testing.T) {
 		t.Errorf("problems = %v, want %v among them", kinds, problem.SelftestLeft)
 	}
 
-	c.apply(t.Context(), plainSpec("home", 210, 3), "", true).did(t)
+	c.apply(t.Context(), plainSpec("home", 210, 3), "", true).mustBeComplete(t)
 	set := must(c.Specs(t.Context()))
 	if set.Default.Name != "home" {
 		t.Errorf("set.Default.Name = %q, want home", set.Default.Name)
@@ -68,10 +68,10 @@ func TestTheSpecOfASelftestIsNeverTheDefaultAndLeavesNoRecord(t *testing.T) {
 		}
 	}
 
-	home := belongings(t, f, c, "home")
-	c.ask(rpc.WithSpec(t.Context(), spec.SelftestName), &controllerv1.ApplyRequest{
+	home := describeSpecResources(t, f, c, "home")
+	c.sendApply(rpc.WithSpec(t.Context(), spec.SelftestName), &controllerv1.ApplyRequest{
 		Operation: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL}, Yes: true, Destroy: []string{spec.SelftestName},
-	}).did(t)
+	}).mustBeComplete(t)
 	for key := range must(c.Store.Export(t.Context())) {
 		if temporary.Has(key) && !strings.HasPrefix(key, "generations/") {
 			t.Errorf("record %s is left", key)
@@ -80,13 +80,13 @@ func TestTheSpecOfASelftestIsNeverTheDefaultAndLeavesNoRecord(t *testing.T) {
 	if kinds := problemKinds(t, c); slices.Contains(kinds, problem.SelftestLeft) {
 		t.Errorf("problems = %v, want no %v", kinds, problem.SelftestLeft)
 	}
-	if got := belongings(t, f, c, "home"); got != home {
+	if got := describeSpecResources(t, f, c, "home"); got != home {
 		t.Errorf("belongings of home = %v, want %v", got, home)
 	}
 }
 
 func TestOnlyOneSelftestRunsAtATime(t *testing.T) {
-	c := newFleet(t, hostNames(3)...).up()
+	c := newFleet(t, hostNames(3)...).startController()
 	reserve := func(ctx context.Context) error {
 		_, err := must(c.client.HoldSelftest(ctx, &controllerv1.HoldSelftestRequest{})).Recv()
 		return err
@@ -109,11 +109,11 @@ func TestOnlyOneSelftestRunsAtATime(t *testing.T) {
 	}
 }
 
-func TestAnUpdateLeavesOutTheGuestsOfASelftest(t *testing.T) {
+func TestUpdateSkipsSelftestGuests(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	f.keeps = true
-	c := f.up()
-	c.apply(t.Context(), plainSpec("home", 210, 3), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), plainSpec("home", 210, 3), "", true).mustBeComplete(t)
 	applySelftest(t, c)
 
 	update := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UPDATE}

@@ -43,7 +43,7 @@ func TestApplyWaitsForEvidenceToLastAndPlanDoesNot(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.tune = func(c *Controller) { c.planner.MakePlan = waitsInFirst(2) } // that of Plan, and the first of Apply
-	c := f.up()
+	c := f.startController()
 
 	planned, err := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: fleettest.Spec(1)})
 	if err != nil {
@@ -57,7 +57,7 @@ func TestApplyWaitsForEvidenceToLastAndPlanDoesNot(t *testing.T) {
 	}
 
 	o := c.apply(t.Context(), fleettest.Spec(1), "", true)
-	o.did(t)
+	o.mustBeComplete(t)
 	var waiting []*homelabv1.Event
 	for _, e := range o.events {
 		if e.GetKind() == homelabv1.EventKind_EVENT_KIND_WAITING {
@@ -80,7 +80,7 @@ func TestAnotherPlanAfterTheWaitIsShownFirst(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.tune = func(c *Controller) { c.planner.MakePlan = waitsInFirst(1) }
-	c := f.up()
+	c := f.startController()
 	o := c.apply(t.Context(), fleettest.Spec(1), "waits", false)
 	o.mustRun(t)
 	if o.changed == nil {
@@ -100,7 +100,7 @@ func TestFlappingEvidenceDoesNotDelayARunForever(t *testing.T) {
 	f.tune = func(c *Controller) {
 		c.planner.MakePlan = waits(func(now time.Time) time.Time { return now.Add(40 * time.Millisecond) })
 	}
-	c := f.up()
+	c := f.startController()
 	o := c.apply(t.Context(), fleettest.Spec(1), "", true)
 	o.mustRun(t)
 	if o.summary.GetSkipped() != 1 {
@@ -129,7 +129,7 @@ func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
 					case looks.Load() == 0:
 						return plan.Make(want, seen, now)
 					case looks.Add(1) == 2:
-						f.stopped()
+						f.stopSecondServer()
 						return &homelabv1.Plan{Digest: "shown", Notes: []*homelabv1.Note{first}}
 					case looks.Load() == 3: // by now it is said of the other one as well
 						return &homelabv1.Plan{Digest: "shown", Notes: []*homelabv1.Note{first, {Kind: homelabv1.NoteKind_NOTE_KIND_WAITING, Guest: "k3s-2", Host: "pve2", Until: timestamppb.New(now)}}}
@@ -138,7 +138,7 @@ func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
 				}
 			}
 
-			c := whole(t, f)
+			c := newAppliedCluster(t, f)
 			looks.Store(1)
 			o := c.apply(t.Context(), withDisk(), "shown", true)
 			o.mustRun(t)
@@ -152,10 +152,10 @@ func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
 	}
 }
 
-func TestAnApplyWithNothingToDoObservesOnce(t *testing.T) {
+func TestApplyWithNothingToDoObservesOnce(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
-	c := f.up()
+	c := f.startController()
 	text := fleettest.Spec(1)
 	if first := c.apply(t.Context(), text, "", true); first.err != nil {
 		t.Fatal(first.err)

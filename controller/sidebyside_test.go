@@ -36,14 +36,14 @@ func twoSpecs(t *testing.T) (*fakeFleet, *running) {
 	t.Helper()
 	f := newFleet(t, hostNames(3)...)
 	f.keeps = true
-	c := f.up()
-	c.apply(t.Context(), plainSpec("home", 210, 3), "", true).did(t)
-	c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: plainSpec("trial", 220, 3), Yes: true, NewSpec: "trial"}).did(t)
+	c := f.startController()
+	c.apply(t.Context(), plainSpec("home", 210, 3), "", true).mustBeComplete(t)
+	c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: plainSpec("trial", 220, 3), Yes: true, NewSpec: "trial"}).mustBeComplete(t)
 	return f, c
 }
 
-// belongings describes the VMs, disks and records of a Spec whose guests begin with its name.
-func belongings(t *testing.T, f *fakeFleet, c *running, name string) string {
+// describeSpecResources describes the VMs, disks and records of a Spec whose guests begin with its name.
+func describeSpecResources(t *testing.T, f *fakeFleet, c *running, name string) string {
 	t.Helper()
 	one := must(c.Specs(t.Context())).Named(name)
 	if one == nil {
@@ -89,7 +89,7 @@ func anyCommand(r *rand.Rand, name string, first int) *controllerv1.ApplyRequest
 	return req
 }
 
-func TestNoCommandForOneSpecChangesAnythingOfAnother(t *testing.T) {
+func TestCommandForOneSpecNeverChangesAnother(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -102,13 +102,13 @@ func TestNoCommandForOneSpecChangesAnythingOfAnother(t *testing.T) {
 			for range 40 {
 				i := r.IntN(2)
 				name, other := names[i], names[1-i]
-				before := belongings(t, f, c, other)
+				before := describeSpecResources(t, f, c, other)
 				req := anyCommand(r, name, 210+10*i)
 				wasDestroyed := before != "" && must(c.Specs(t.Context())).Named(other).Destroyed
 
-				o := c.ask(rpc.WithSpec(t.Context(), name), req)
+				o := c.sendApply(rpc.WithSpec(t.Context(), name), req)
 				done += int(min(o.summary.GetDone(), 1))
-				after := belongings(t, f, c, other)
+				after := describeSpecResources(t, f, c, other)
 				if forgotten := wasDestroyed && after == ""; after != before && !forgotten {
 					t.Fatalf("%v for %s: %v\n%s", req.GetOperation(), name, stepIDs(o), cmp.Diff(before, after))
 				}
@@ -142,14 +142,14 @@ func TestEverySpecIsWatchedAndAGuestsNameFindsItsSpec(t *testing.T) {
 		t.Errorf("status of home: only.Guests[0].Health = %v, want HEALTH_HEALTHY", got)
 	}
 
-	c.operate(t, opStart, "home-2").did(t)
+	c.runOperation(t, opStart, "home-2").mustBeComplete(t)
 	if name := must(c.LastSpec(t.Context())).Name; name != "trial" {
 		t.Errorf("the default became %s", name)
 	}
 
 	for text, says := range map[string]string{"trial-1:": "Spec home already has home-1", "vmid: 221": "another guest of homelab: home-1", "ip: 10.0.0.221/": "home-1 of Spec home"} {
 		taken := strings.NewReplacer("trial", "home", "221", "211").Replace(text)
-		c.operate(t, opDelete, "trial-1", "trial-1")
+		c.runOperation(t, opDelete, "trial-1", "trial-1")
 		o := c.apply(t.Context(), bytes.Replace(plainSpec("trial", 220, 3), []byte(text), []byte(taken), 1), "", true)
 		if all := fmt.Sprint(o.err, o.plan.GetNotes()); !strings.Contains(all, says) {
 			t.Errorf("%s: error and notes = %q, want it to contain %q", taken, all, says)
@@ -160,11 +160,11 @@ func TestEverySpecIsWatchedAndAGuestsNameFindsItsSpec(t *testing.T) {
 	}
 }
 
-func TestTheProtectListOfASpecAppliesToAll(t *testing.T) {
+func TestProtectListOfASpecAppliesToAll(t *testing.T) {
 	t.Parallel()
 	_, c := twoSpecs(t)
 	c.apply(t.Context(), append(plainSpec("home", 210, 3), "protect: [221, 224]\n"...), "", true)
-	for _, o := range []outcome{c.operate(t, opDelete, "trial-1", "trial-1"), c.apply(t.Context(), bytes.Replace(plainSpec("trial", 220, 4), []byte("pve4"), []byte("pve1"), 1), "", true)} {
+	for _, o := range []outcome{c.runOperation(t, opDelete, "trial-1", "trial-1"), c.apply(t.Context(), bytes.Replace(plainSpec("trial", 220, 4), []byte("pve4"), []byte("pve1"), 1), "", true)} {
 		all := fmt.Sprint(o.err, o.plan.GetNotes())
 		expect.Contains(t, all, "is in the protect list of Spec home")
 		if len(o.plan.GetSteps()) > 0 {
@@ -173,7 +173,7 @@ func TestTheProtectListOfASpecAppliesToAll(t *testing.T) {
 	}
 }
 
-func TestADrainCoversAllSpecsAndEndsForEachByItself(t *testing.T) {
+func TestDrainCoversAllSpecsAndEndsForEachByItself(t *testing.T) {
 	t.Parallel()
 	f, c := twoSpecs(t)
 	onPve1 := func(kind controllerv1.OperationKind) *controllerv1.ApplyRequest {
@@ -190,7 +190,7 @@ func TestADrainCoversAllSpecsAndEndsForEachByItself(t *testing.T) {
 		return n
 	}
 
-	c.ask(t.Context(), onPve1(controllerv1.OperationKind_OPERATION_KIND_DRAIN)).did(t)
+	c.sendApply(t.Context(), onPve1(controllerv1.OperationKind_OPERATION_KIND_DRAIN)).mustBeComplete(t)
 	if got := running(); got != 0 {
 		t.Fatalf("running = %v, want 0", got)
 	}
@@ -200,7 +200,7 @@ func TestADrainCoversAllSpecsAndEndsForEachByItself(t *testing.T) {
 
 	older := onPve1(controllerv1.OperationKind_OPERATION_KIND_UNDRAIN)
 	older.AllParts = false
-	c.ask(t.Context(), older).did(t)
+	c.sendApply(t.Context(), older).mustBeComplete(t)
 	drain := must(c.Store.Drains.All(t.Context()))["pve1"]
 	if got := running(); got != 1 {
 		t.Fatalf("running = %v, want 1", got)
@@ -209,7 +209,7 @@ func TestADrainCoversAllSpecsAndEndsForEachByItself(t *testing.T) {
 		t.Fatalf("drain.Guests = %v, want %v", drain.Guests, want)
 	}
 
-	c.ask(t.Context(), onPve1(controllerv1.OperationKind_OPERATION_KIND_UNDRAIN)).did(t)
+	c.sendApply(t.Context(), onPve1(controllerv1.OperationKind_OPERATION_KIND_UNDRAIN)).mustBeComplete(t)
 	drains := must(c.Store.Drains.All(t.Context()))
 	if got := running(); got != 2 {
 		t.Errorf("running = %v, want 2", got)
@@ -217,7 +217,7 @@ func TestADrainCoversAllSpecsAndEndsForEachByItself(t *testing.T) {
 	if len(drains) > 0 {
 		t.Errorf("drains = %v, want none", drains)
 	}
-	if f.ran("destroy") {
+	if f.hasRunStep("destroy") {
 		t.Error("the destroy step was sent, want none")
 	}
 }
@@ -229,11 +229,11 @@ func TestAfterTheLossOfTheRecordsEachSpecGetsItsGuestsBack(t *testing.T) {
 	if err := os.RemoveAll(f.Path("state/store")); err != nil {
 		t.Fatal(err)
 	}
-	c = f.up()
+	c = f.startController()
 
 	for i, name := range []string{"home", "trial"} { // --prune leaves the guests that the file lacks: 3 of trial, then 1
 		all := []string{"trial-1", "trial-2", "trial-3"}
-		o := c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: plainSpec(name, 210+10*i, 3-i), Yes: true, NewSpec: name, Prune: true, Destroy: all})
+		o := c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: plainSpec(name, 210+10*i, 3-i), Yes: true, NewSpec: name, Prune: true, Destroy: all})
 		o.mustPlanNothing(t)
 		if o.summary.GetRefused() > 0 {
 			t.Fatalf("%s: refused = %v, want 0", name, o.summary.GetRefused())
@@ -242,14 +242,14 @@ func TestAfterTheLossOfTheRecordsEachSpecGetsItsGuestsBack(t *testing.T) {
 			t.Fatalf("%s: skipped = %v, want %v", name, o.summary.GetSkipped(), want)
 		}
 	}
-	c.operate(t, opDelete, "trial-3", "trial-3").did(t)
+	c.runOperation(t, opDelete, "trial-3", "trial-3").mustBeComplete(t)
 }
 
-func TestADestroyedSpecGivesWayAndIsForgottenAtTheNextApply(t *testing.T) {
+func TestDestroyedSpecYieldsAndIsForgottenAtTheNextApply(t *testing.T) {
 	t.Parallel()
 	_, c := twoSpecs(t)
-	c.operate(t, controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL, "", "trial").did(t)
-	c.ask(t.Context(), stopAll()).did(t)
+	c.runOperation(t, controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL, "", "trial").mustBeComplete(t)
+	c.sendApply(t.Context(), stopAll()).mustBeComplete(t)
 	set := must(c.Specs(t.Context()))
 	if set.Default.Name != "home" {
 		t.Fatalf("set.Default.Name = %q, want home\n%d", set.Default.Name, len(set.All))
@@ -268,20 +268,20 @@ func TestADestroyedSpecGivesWayAndIsForgottenAtTheNextApply(t *testing.T) {
 	}
 }
 
-func TestANewGuestLeavesTheMemoryThatAnotherSpecNeedsAfterAPowerCut(t *testing.T) {
+func TestNewGuestLeavesTheMemoryThatAnotherSpecNeedsAfterAPowerCut(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := f.up()
+	c := f.startController()
 	large := func(name string, first int) []byte {
 		return bytes.Replace(plainSpec(name, first, 1), []byte("memory: 2GiB"), []byte("memory: 40GiB"), 1)
 	}
 
-	c.apply(t.Context(), large("home", 210), "", true).did(t)
+	c.apply(t.Context(), large("home", 210), "", true).mustBeComplete(t)
 	f.mu.Lock()
 	f.powerOff(f.agents["pve1"].vms[211])
 	f.mu.Unlock()
 
-	o := c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: large("trial", 220), Yes: true, NewSpec: "trial"})
+	o := c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: large("trial", 220), Yes: true, NewSpec: "trial"})
 	notes := fmt.Sprint(o.plan.GetNotes())
 	expect.Contains(t, notes, "40 GiB for stopped guests of other Specs")
 	if got := must(c.Specs(t.Context())).All; len(got) != 1 {
@@ -289,7 +289,7 @@ func TestANewGuestLeavesTheMemoryThatAnotherSpecNeedsAfterAPowerCut(t *testing.T
 	}
 }
 
-func TestARunIsRefusedIfAnotherSpecHasTakenAGuestsNameSinceItsCheck(t *testing.T) {
+func TestRunIsRefusedIfAnotherSpecHasTakenAGuestsNameSinceItsCheck(t *testing.T) {
 	t.Parallel()
 	f, c := twoSpecs(t)
 	const web = "  web: {host: pve1, vmid: 230, networks: [{network: lan, ip: 10.0.0.230/24}]"

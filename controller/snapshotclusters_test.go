@@ -26,16 +26,16 @@ func (f *fakeFleet) snapshotsOn(host string) string {
 	return strings.Join(names, " ")
 }
 
-func TestAnOlderAgentRotatesOnlyWhileItHasOneCluster(t *testing.T) {
+func TestOlderAgentRotatesOnlyWhileItHasOneCluster(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1", "pve2")
 	f.agents["pve1"].knowsNoClusters = true
 	f.agents["pve2"].knowsNoClusters = true
 	f.agents["pve2"].snaps = []*homelabv1.Snapshot{{Name: "other", Guest: "server-1", At: timestamppb.Now()}}
-	c := f.up()
-	c.apply(t.Context(), []byte(strings.Replace(string(fleettest.Spec(2)), "k3s1}", "k3s1, snapshots: {keep: 1}}", 1)), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), []byte(strings.Replace(string(fleettest.Spec(2)), "k3s1}", "k3s1, snapshots: {keep: 1}}", 1)), "", true).mustBeComplete(t)
 
-	o := c.operate(t, controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, "")
+	o := c.runOperation(t, controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, "")
 	one, two := f.snapshotsOn("pve1"), f.snapshotsOn("pve2")
 	if one != "snapshot-1" {
 		t.Errorf("snapshots on pve1 = %q, want snapshot-1", one)
@@ -51,9 +51,9 @@ func TestAnOlderAgentRotatesOnlyWhileItHasOneCluster(t *testing.T) {
 func TestDeletingSnapshotsNamesTheHostThatIsOffAndCorrectsTheStatus(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1", "pve2", "pve3")
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
-	c.operate(t, controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, "").did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(3), "", true).mustBeComplete(t)
+	c.runOperation(t, controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, "").mustBeComplete(t)
 
 	req := &controllerv1.DeleteSnapshotsRequest{Snapshots: []*homelabv1.Snapshot{{Name: "snapshot-1"}, {Name: "snapshot-0", Sha256: "another"}}}
 	must(c.client.Pause(t.Context(), &controllerv1.PauseRequest{}))
@@ -62,7 +62,7 @@ func TestDeletingSnapshotsNamesTheHostThatIsOffAndCorrectsTheStatus(t *testing.T
 	}
 
 	must(c.client.Resume(t.Context(), &controllerv1.ResumeRequest{}))
-	f.stop("pve3")
+	f.stopAgent("pve3")
 	resp, err := c.client.DeleteSnapshots(t.Context(), req)
 	if err != nil {
 		t.Fatalf("DeleteSnapshots: %v", err)
@@ -94,7 +94,7 @@ func TestDeletingSnapshotsNamesTheHostThatIsOffAndCorrectsTheStatus(t *testing.T
 	}
 }
 
-func TestTheLastSnapshotOfAnEarlierClusterDoesNotCount(t *testing.T) {
+func TestLastSnapshotOfAnEarlierClusterDoesNotCount(t *testing.T) {
 	noon := fleettest.Noon
 	cluster := &homelabv1.ClusterRecord{CaHash: "new", Created: noon.Format(time.RFC3339)}
 	for name, tc := range map[string]struct {

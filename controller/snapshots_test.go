@@ -18,8 +18,8 @@ func TestSnapshotsAreTakenByThemselvesOnTwoHosts(t *testing.T) {
 		c.watcher.ObserveEvery = 20 * time.Millisecond
 		c.watcher.CheckEvery = 20 * time.Millisecond
 	}
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(2), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(2), "", true).mustBeComplete(t)
 
 	snapshotsOn := func(host string) int {
 		f.mu.Lock()
@@ -40,7 +40,7 @@ func TestSnapshotsAreTakenByThemselvesOnTwoHosts(t *testing.T) {
 	if got := snapshotsOn("pve2"); got != 1 {
 		t.Fatalf("snapshots on pve2 = %v, want 1", got)
 	}
-	if got := c.listed(t); len(got) != 1 {
+	if got := c.listRuns(t); len(got) != 1 {
 		t.Fatalf("runs = %v, want one", got)
 	}
 
@@ -55,10 +55,10 @@ func TestSnapshotsAreTakenByThemselvesOnTwoHosts(t *testing.T) {
 	}
 
 	lastOne(13 * time.Hour) // as after a night that the controller was off
-	until(t, "snapshot", func() bool {
+	waitUntil(t, "snapshot", func() bool {
 		return snapshotsOn("pve1") == 2 && snapshotsOn("pve2") == 2 && len(cluster().GetLastSnapshotOn()) == 2
 	})
-	if run := c.listed(t)[0]; run.GetBy() != reconcile.BySnapshots {
+	if run := c.listRuns(t)[0]; run.GetBy() != reconcile.BySnapshots {
 		t.Errorf("last run = %v, want a scheduled snapshot", run)
 	}
 
@@ -69,7 +69,7 @@ func TestSnapshotsAreTakenByThemselvesOnTwoHosts(t *testing.T) {
 	}
 	f.mu.Unlock()
 	lastOne(26 * time.Hour)
-	until(t, "finding", func() bool {
+	waitUntil(t, "finding", func() bool {
 		for _, finding := range cluster().GetFindings() {
 			if finding.GetKind() == "snapshot" && strings.Contains(finding.GetText(), "26 h ago: no server can take a snapshot") {
 				return true

@@ -19,12 +19,12 @@ import (
 )
 
 // A file for a staging cluster is applied where production runs.
-func TestASecondSpecHasAClusterOfItsOwn(t *testing.T) {
+func TestSecondSpecHasAClusterOfItsOwn(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := f.up()
+	c := f.startController()
 	production := fleettest.Spec(3)
-	c.apply(t.Context(), production, "", true).did(t)
+	c.apply(t.Context(), production, "", true).mustBeComplete(t)
 	cluster := must(c.Store.Cluster.Get(t.Context(), store.FirstSpec))
 	staging := bytes.Replace(bytes.ReplaceAll(fleettest.Spec(1), []byte("k3s-1"), []byte("stage-1")), []byte("\nname: lab"), []byte("\nname: staging"), 1)
 	staging = bytes.ReplaceAll(staging, []byte("vmid: 201"), []byte("vmid: 206"))
@@ -48,15 +48,15 @@ func TestASecondSpecHasAClusterOfItsOwn(t *testing.T) {
 	}
 
 	confirmed := func(text []byte, name string) outcome {
-		return c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: text, SpecName: "homelab.yaml", Yes: true, NewSpec: name})
+		return c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: text, SpecName: "homelab.yaml", Yes: true, NewSpec: name})
 	}
-	confirmed(staging, "staging").did(t)
+	confirmed(staging, "staging").mustBeComplete(t)
 	if f.inits != 2 {
 		t.Errorf("the staging server began no cluster: %d cluster-inits", f.inits)
 	}
 
 	deletion := &controllerv1.ApplyRequest{Yes: true, Operation: &controllerv1.Operation{Kind: opDelete, Guest: "k3s-1"}, Destroy: []string{"k3s-1"}}
-	if o := c.ask(rpc.WithSpec(t.Context(), "staging"), deletion); !errors.Is(o.err, errdefs.ErrInvalid) {
+	if o := c.sendApply(rpc.WithSpec(t.Context(), "staging"), deletion); !errors.Is(o.err, errdefs.ErrInvalid) {
 		t.Errorf("production's server is deleted from the staging Spec: %v, %v", o.err, stepIDs(o))
 	}
 	if o := confirmed(bytes.ReplaceAll(staging, []byte("stage-1"), []byte("k3s-2")), ""); !errors.Is(o.err, errdefs.ErrRefused) {
@@ -73,11 +73,11 @@ func TestASecondSpecHasAClusterOfItsOwn(t *testing.T) {
 	}
 }
 
-func TestASpecThatLacksRunningGuestsSaysSo(t *testing.T) {
+func TestSpecThatLacksRunningGuestsSaysSo(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(4), "", true).mustBeComplete(t)
 	planned, err := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: fleettest.Spec(3), SpecName: "homelab.yaml"})
 	want := &homelabv1.SpecChange{Name: "lab", Missing: []string{"k3s-4"}, Settings: []*homelabv1.SettingChange{{Key: "hosts", Text: "removed pve4"}}}
 	if err != nil {
@@ -88,11 +88,11 @@ func TestASpecThatLacksRunningGuestsSaysSo(t *testing.T) {
 	}
 }
 
-func TestACopyOfASpecNeverTakesOverItsGuests(t *testing.T) {
+func TestCopyOfASpecNeverTakesOverItsGuests(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(3), "", true).mustBeComplete(t)
 
 	edited := func(pairs ...string) []byte {
 		return []byte(strings.NewReplacer(pairs...).Replace(string(fleettest.Spec(3))))
@@ -109,7 +109,7 @@ func TestACopyOfASpecNeverTakesOverItsGuests(t *testing.T) {
 		},
 	} {
 		req.Yes = true
-		o := c.ask(t.Context(), req)
+		o := c.sendApply(t.Context(), req)
 		if !errors.Is(o.err, errdefs.ErrRefused) {
 			t.Fatalf("%s: error = %v, want %v", name, o.err, errdefs.ErrRefused)
 		}
@@ -125,7 +125,7 @@ func TestACopyOfASpecNeverTakesOverItsGuests(t *testing.T) {
 		{Spec: edited(old, trial), Yes: true, RenamesSpec: true},
 		{Spec: edited(old, "\nname: home\nwas: trial"), Yes: true},
 	} {
-		o := c.ask(t.Context(), req)
+		o := c.sendApply(t.Context(), req)
 		o.mustPlanNothing(t)
 		if o.summary.GetUnchanged() != 3 {
 			t.Errorf("only renamed: unchanged guests = %v, want 3", o.summary.GetUnchanged())
@@ -136,10 +136,10 @@ func TestACopyOfASpecNeverTakesOverItsGuests(t *testing.T) {
 	}
 }
 
-func TestTheTeardownOfASpecLeavesTheKeptDataDisksOfAnother(t *testing.T) {
+func TestSpecTeardownLeavesRetainedDisksOfAnother(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := f.up()
+	c := f.startController()
 
 	text := func(name, guests string) []byte {
 		base := string(fleettest.Spec(3))
@@ -151,16 +151,16 @@ func TestTheTeardownOfASpecLeavesTheKeptDataDisksOfAnother(t *testing.T) {
 	web := guest("web", "201", "")
 	db := guest("db", "202", ", dataDisks: [{slot: scsi1, storage: disks, size: 1GiB}]")
 
-	c.apply(t.Context(), text("lab", web+db), "", true).did(t)
-	c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: text("lab", web), Yes: true, Prune: true, Destroy: []string{"db"}}).did(t)
+	c.apply(t.Context(), text("lab", web+db), "", true).mustBeComplete(t)
+	c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: text("lab", web), Yes: true, Prune: true, Destroy: []string{"db"}}).mustBeComplete(t)
 	c.apply(t.Context(), text("lab", web), "", true)
 
-	if o := c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: text("trial", db), Yes: true, NewSpec: "trial"}); !errors.Is(o.err, errdefs.ErrRefused) {
+	if o := c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: text("trial", db), Yes: true, NewSpec: "trial"}); !errors.Is(o.err, errdefs.ErrRefused) {
 		t.Fatalf("the trial gets the data disk of db: %v, %v", o.err, o.summary)
 	}
 
-	c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: text("trial", guest("toy", "207", "")), Yes: true, NewSpec: "trial"}).did(t)
-	o := c.operate(t, controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL, "", "trial")
+	c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: text("trial", guest("toy", "207", "")), Yes: true, NewSpec: "trial"}).mustBeComplete(t)
+	o := c.runOperation(t, controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL, "", "trial")
 	steps := fmt.Sprint(stepIDs(o))
 	expect.Contains(t, steps, "destroy/pve1/toy")
 	expect.Absent(t, steps, "/db")

@@ -55,7 +55,7 @@ func TestStatusHasNoWarningForRequestedChanges(t *testing.T) {
 	} {
 		f.mustRun(command + " --yes")
 		if strings.HasPrefix(command, "destroy") {
-			f.locked(func() { // the rig keeps its cluster outside the VMs
+			f.withLock(func() { // the rig keeps its cluster outside the VMs
 				clear(f.members)
 				clear(f.nodes)
 			})

@@ -10,11 +10,11 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-func TestARunExpectsTheTimesOfTheOneBefore(t *testing.T) {
+func TestRunExpectsStepTimesOfPreviousRun(t *testing.T) {
 	t.Parallel()
-	c := newFleet(t, hostNames(4)...).up()
+	c := newFleet(t, hostNames(4)...).startController()
 	first := c.apply(t.Context(), fleettest.Spec(3), "", true)
-	first.did(t)
+	first.mustBeComplete(t)
 
 	var boots []time.Duration
 	for _, e := range first.events {

@@ -20,9 +20,9 @@ import (
 // interruptedUpdate returns a controller that has restarted after the download of an update of pve1.
 func interruptedUpdate(t *testing.T) (*fakeFleet, *running) {
 	t.Helper()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("pve1")
-	return f, f.killedAt(t, c, updateOf("pve1"), "after host_download/pve1")
+	return f, f.runAndKillAt(t, c, updateOf("pve1"), "after host_download/pve1")
 }
 
 func (r *running) putGoal(t *testing.T, g goal.Goal) {
@@ -34,7 +34,7 @@ func (r *running) putGoal(t *testing.T, g goal.Goal) {
 	}
 }
 
-func TestAGoalDoesNotGoOnWithAnotherVersionOfItsSpec(t *testing.T) {
+func TestGoalDoesNotResumeWithAnotherVersionOfItsSpec(t *testing.T) {
 	t.Parallel()
 	f, c := interruptedUpdate(t)
 	g := *must(c.ChooseSpec(t.Context())).Goal
@@ -47,13 +47,13 @@ func TestAGoalDoesNotGoOnWithAnotherVersionOfItsSpec(t *testing.T) {
 	f.mustBeBehind("pve1")
 }
 
-func TestAGoalThatWasReplacedAfterTheLastCheckDoesNotRun(t *testing.T) {
+func TestGoalThatWasReplacedAfterTheLastCheckDoesNotRun(t *testing.T) {
 	t.Parallel()
 	f, c := interruptedUpdate(t)
 	sp := must(c.LastSpec(t.Context()))
 	outdated := must(c.Look(t.Context(), sp, true, true))
 	f.offerKernel("pve2")
-	c = f.killedAt(t, c, updateOf("pve2"), "after host_download/pve2")
+	c = f.runAndKillAt(t, c, updateOf("pve2"), "after host_download/pve2")
 	c.reconciler.Reconcile(t.Context(), sp, outdated)
 	c.reconciler.Wait()
 	f.mustBeBehind("pve1", "pve2")
@@ -62,10 +62,10 @@ func TestAGoalThatWasReplacedAfterTheLastCheckDoesNotRun(t *testing.T) {
 	f.mustBeBehind("pve1")
 }
 
-func TestAGoalOfARestoreThatWasInterruptedGoesOnAfterAPause(t *testing.T) {
+func TestInterruptedRestoreResumesAfterPause(t *testing.T) {
 	t.Parallel()
-	f, c, req := restorable(t)
-	c = f.killedAt(t, c, req, "after clean/pve2/k3s-2")
+	f, c, req := newRestorableCluster(t)
+	c = f.runAndKillAt(t, c, req, "after clean/pve2/k3s-2")
 	c.pauseNow(t, "not now")
 	c.mustStayIdle(t)
 	c.resumeNow(t, "")
@@ -73,12 +73,12 @@ func TestAGoalOfARestoreThatWasInterruptedGoesOnAfterAPause(t *testing.T) {
 	if ids := c.problems(t); len(ids) > 0 {
 		t.Errorf("problems = %v, want none", ids)
 	}
-	if !f.ran("restore") {
+	if !f.hasRunStep("restore") {
 		t.Error("no restore step was sent, want one")
 	}
 }
 
-func TestAGoalDoesNotGoOnADayLater(t *testing.T) {
+func TestGoalDoesNotResumeADayLater(t *testing.T) {
 	t.Parallel()
 	f, c := interruptedUpdate(t)
 	f.clock.advance(day + time.Minute)
@@ -88,52 +88,52 @@ func TestAGoalDoesNotGoOnADayLater(t *testing.T) {
 }
 
 // After a long power cut, the controller may be back before the host.
-func TestAGoalGivesAHostItsTimeAgainWhenTheControllerStarts(t *testing.T) {
+func TestGoalRestartsHostTimeoutWhenControllerStarts(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("pve1", "pve2")
-	f.locked(func() { f.agents["pve1"].staysOff = true })
+	f.withLock(func() { f.agents["pve1"].staysOff = true })
 	f.whileWaiting = c.reconciler.Shutdown
-	c.ask(t.Context(), updateOfAll())
+	c.sendApply(t.Context(), updateOfAll())
 	g := *must(c.ChooseSpec(t.Context())).Goal
 	g.Operation.Reboot().BackBy = c.Now().UTC().Add(-time.Hour)
 	c.putGoal(t, g)
 	c.kill()
-	c = f.up()
+	c = f.startController()
 	c.mustStayIdle(t)
-	f.locked(f.agents["pve1"].switchOn)
+	f.withLock(f.agents["pve1"].switchOn)
 	c.reconcileOnce(t)
 	f.mustBeBehind()
 }
 
-func TestAGoalThatHasFailedShowsNoOutputOfAGuest(t *testing.T) {
+func TestFailedGoalShowsNoGuestOutput(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("web-1")
 	f.fail = func(*homelabv1.Step) error { return errors.New("apt has failed. The end of its log:\ns3cret") }
-	c.ask(t.Context(), updateOf())
+	c.sendApply(t.Context(), updateOf())
 	state := must(c.watcher.Status(t.Context(), true, true)).GetSpecState().String()
 	expect.Contains(t, state, "apt has failed")
 	expect.Absent(t, state, "s3cret")
 }
 
-func TestAGoalThatHasFailedIsNotSettledByHeal(t *testing.T) {
+func TestFailedGoalIsNotSettledByHeal(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, append(webSpec(), "heal: auto\n"...))
+	f, c := newUpdatableFleet(t, append(webSpec(), "heal: auto\n"...))
 	f.failAt(homelabv1.Action_ACTION_ADOPT)
 	renamed := strings.Replace(string(webSpec()), "web-1: {", "first: {was: web-1, ", 1) + "heal: auto\n"
-	_, req := c.confirmed(t, []byte(renamed), nil)
-	c.ask(t.Context(), req)
-	f.locked(func() { f.powerOff(f.agents["pve2"].vms[212]) })
+	_, req := c.planAndConfirm(t, []byte(renamed), nil)
+	c.sendApply(t.Context(), req)
+	f.withLock(func() { f.powerOff(f.agents["pve2"].vms[212]) })
 	c.reconcileOnce(t)
-	if !f.ran("start") {
+	if !f.hasRunStep("start") {
 		t.Fatalf("nothing was healed: %v", f.steps)
 	}
 	c.mustHaveProblem(t, "goal-failed", true)
 }
 
-// pinned reads a goal as an earlier release has stored it. Those files never change.
-func pinned[T any](t *testing.T, name string) (v T) {
+// readPinnedGoal reads a goal as an earlier release has stored it. Those files never change.
+func readPinnedGoal[T any](t *testing.T, name string) (v T) {
 	t.Helper()
 	if err := json.Unmarshal(must(os.ReadFile("testdata/goals/"+name)), &v); err != nil {
 		t.Fatal(err)
@@ -141,29 +141,29 @@ func pinned[T any](t *testing.T, name string) (v T) {
 	return v
 }
 
-func TestAStoredGoalKeepsItsJSON(t *testing.T) {
+func TestStoredGoalKeepsItsJSON(t *testing.T) {
 	t.Parallel()
 	for _, file := range must(os.ReadDir("testdata/goals")) {
 		var again any
-		if err := json.Unmarshal(must(json.Marshal(pinned[goal.Goal](t, file.Name()))), &again); err != nil {
+		if err := json.Unmarshal(must(json.Marshal(readPinnedGoal[goal.Goal](t, file.Name()))), &again); err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(pinned[any](t, file.Name()), again); diff != "" {
+		if diff := cmp.Diff(readPinnedGoal[any](t, file.Name()), again); diff != "" {
 			t.Errorf("%s, read and written again:\n%s", file.Name(), diff)
 		}
 	}
 }
 
-func TestAPinnedGoalOfAnUpdateIsFinished(t *testing.T) {
+func TestPinnedGoalOfAnUpdateIsFinished(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("pve1", "pve2", "web-2")
-	g := pinned[goal.Goal](t, "update-hosts.json")
+	g := readPinnedGoal[goal.Goal](t, "update-hosts.json")
 	g.Since = c.Now().UTC()
 	c.putGoal(t, g)
 	c.reconcileOnce(t)
 	f.mustBeBehind()
-	got := f.rebooted()
+	got := f.rebootedHosts()
 	if want := []string{"pve1", "pve2"}; !slices.Equal(got, want) {
 		t.Errorf("rebooted = %v, want %v", got, want)
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc/rpctest"
 )
 
-// itself is how a controller is called by strangers.
-func (r *running) itself(f *fakeFleet) rpctest.Server {
+// asTestServer is how a controller is called by strangers.
+func (r *running) asTestServer(f *fakeFleet) rpctest.Server {
 	ca := filepath.Join(f.Dir, "ca.pem")
 	key := filepath.Join(f.Dir, "ca.key")
 	if err := f.CA.Write(ca, key); err != nil {
@@ -27,18 +27,18 @@ func (r *running) itself(f *fakeFleet) rpctest.Server {
 	}
 }
 
-func TestAControllerDoesNothingForStrangers(t *testing.T) {
+func TestControllerRefusesUnauthorizedCallers(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	f.issuing()
-	c := f.up()
+	f.installIssuingCA()
+	c := f.startController()
 	if o := c.apply(t.Context(), fleettest.Spec(1), "", true); o.err != nil {
 		t.Fatal(o.err)
 	}
 
 	steps := len(f.steps)
 	calls := f.calls
-	c.itself(f).CheckRejectsUnauthorized(t)
+	c.asTestServer(f).CheckRejectsUnauthorized(t)
 	if len(f.steps) != steps {
 		t.Errorf("steps = %v, want %v of them", f.steps, steps)
 	}
@@ -72,10 +72,10 @@ func TestAControllerDoesNothingForStrangers(t *testing.T) {
 	}
 }
 
-func TestTheEnrolmentPortRefusesOtherCallsAndUnauthorizedRenewals(t *testing.T) {
+func TestEnrolmentPortRefusesOtherCallsAndUnauthorizedRenewals(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	f.issuing()
+	f.installIssuingCA()
 	f.tune = func(c *Controller) {
 		// How many may call at once is another test's.
 		var calls atomic.Int64
@@ -83,9 +83,9 @@ func TestTheEnrolmentPortRefusesOtherCallsAndUnauthorizedRenewals(t *testing.T) 
 		c.Now = func() time.Time { return began.Add(time.Duration(calls.Add(1)) * 2 * time.Second) }
 	}
 
-	c := f.up()
-	at := c.itself(f)
-	at.Address = c.token(t, "pve9").GetEnrol()
+	c := f.startController()
+	at := c.asTestServer(f)
+	at.Address = c.createToken(t, "pve9").GetEnrol()
 	at.Services = []string{trustv1.EnrolService_ServiceDesc.ServiceName}
 	at.CheckServesNoOtherMethods(t)
 	at.NotRenewed(t, trustv1.EnrolService_Renew_FullMethodName)
@@ -101,11 +101,11 @@ func TestTheEnrolmentPortRefusesOtherCallsAndUnauthorizedRenewals(t *testing.T) 
 	}
 }
 
-func TestAControllerSurvivesMalformedRequests(t *testing.T) {
+func TestControllerSurvivesMalformedRequests(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	c := f.up()
-	c.itself(f).CheckRejectsMalformed(t)
+	c := f.startController()
+	c.asTestServer(f).CheckRejectsMalformed(t)
 	if _, err := c.client.Version(t.Context(), &controllerv1.VersionRequest{}); err != nil {
 		t.Error(err)
 	}

@@ -68,7 +68,7 @@ func newSweptFleet(t *testing.T, hosts int) *sweptFleet {
 		c.engine.Timing.EvidenceSlack = time.Minute
 		c.planner.MakePlan = f.planAndWait
 	}
-	f.c = f.up()
+	f.c = f.startController()
 	f.writeHlctlConfig()
 
 	const second = "    vmid: 202\n"
@@ -105,7 +105,7 @@ func (f *sweptFleet) mustRun(line string) {
 
 // stall makes a host agent or a guest stall. The empty name ends that.
 func (f *sweptFleet) stall(name string) {
-	f.locked(func() {
+	f.withLock(func() {
 		f.stalled = name
 		f.stallLeft = sweepStall
 	})
@@ -144,14 +144,14 @@ func (f *sweptFleet) settle() {
 		vm.booted = vm.power == homelabv1.Power_POWER_RUNNING
 		works := vm.booted && !f.halted[vm]
 		if node := f.nodes[vm.k3s]; node != nil {
-			node.Ready = truth(works)
+			node.Ready = boolFact(works)
 		}
 		if member := f.members[vm.k3s]; member != nil {
-			member.Healthy = truth(works)
+			member.Healthy = boolFact(works)
 			f.servers[vm] = true
 		}
 	})
-	f.locked(func() { f.lostQuorum = f.lostQuorum || !f.hasQuorum("") })
+	f.withLock(func() { f.lostQuorum = f.lostQuorum || !f.hasQuorum("") })
 }
 
 // hasQuorum reports whether etcd works without a guest. The fleet's mutex is held.
@@ -183,21 +183,21 @@ func (a sweptAgent) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*
 	resp, err := a.fakeAgent.Observe(ctx, req)
 	for i, look := range resp.GetObservation().GetLooks() {
 		stalls := a.swept.timesOut(look.GetIdentity().GetGuest())
-		a.f.locked(func() {
+		a.f.withLock(func() {
 			if vm := a.vms[look.GetIdentity().GetVmid()]; stalls {
-				resp.Observation.Looks[i] = a.f.look(&fakeVM{id: look.GetIdentity(), mute: true}, false)
+				resp.Observation.Looks[i] = a.f.probeGuest(&fakeVM{id: look.GetIdentity(), mute: true}, false)
 			} else if vm != nil && vm.k3s != "" {
-				a.swept.correctLook(vm, look.GetK3S())
+				a.swept.correctProbe(vm, look.GetK3S())
 			}
 		})
 	}
 	return resp, err
 }
 
-// correctLook adds what fakeFleet does not know about a guest's k3s. The fleet's mutex is held.
-func (f *sweptFleet) correctLook(vm *fakeVM, k *homelabv1.K3SLook) {
+// correctProbe adds what fakeFleet does not know about a guest's k3s. The fleet's mutex is held.
+func (f *sweptFleet) correctProbe(vm *fakeVM, k *homelabv1.K3SLook) {
 	k.Version = f.nodes[vm.k3s].GetVersion()
-	k.ServerData = truth(f.servers[vm])
+	k.ServerData = boolFact(f.servers[vm])
 	if layout, adopted := f.layouts[vm]; adopted {
 		k.Installation = &homelabv1.K3SInstallation{Layout: layout, Unit: "k3s.service", Role: homelabv1.Role_ROLE_SERVER, NodeName: vm.k3s, CaHash: caOfToken}
 	}
@@ -246,7 +246,7 @@ func (a sweptAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 	var result *agentv1.StepResult
 	do := func() (err error) {
 		if err = a.checkReach(req); err == nil {
-			a.f.locked(func() { result, err = a.carryOnce(req) })
+			a.f.withLock(func() { result, err = a.carryOnce(req) })
 			a.swept.settle()
 		}
 		return err
@@ -268,7 +268,7 @@ func (a sweptAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 func (a sweptAgent) checkReach(req *agentv1.RunRequest) error {
 	f := a.swept
 	needs := []string{cmp.Or(req.GetThrough(), req.GetWant()).GetIdentity().GetGuest()}
-	f.locked(func() {
+	f.withLock(func() {
 		if req.GetThrough() != nil && f.members[f.stalled] != nil && !f.hasQuorum(f.stalled) {
 			needs = append(needs, f.stalled)
 		}
@@ -302,7 +302,7 @@ func (a sweptAgent) carryOnce(req *agentv1.RunRequest) (result *agentv1.StepResu
 	case homelabv1.Action_ACTION_RESTART:
 		f.halted[vm] = false
 	default:
-		if result, _, err = a.carry(req); err != nil {
+		if result, _, err = a.executeStep(req); err != nil {
 			return nil, err
 		}
 	}

@@ -141,14 +141,14 @@ func runWithFault(t *testing.T, command sweptCommand, fault sweepFault, step str
 		command.prepare(f)
 	}
 	f.clock.advance(time.Hour)
-	f.locked(func() { f.lostQuorum = false })
+	f.withLock(func() { f.lostQuorum = false })
 
 	ctx, ctrlC := context.WithCancel(t.Context())
 	defer ctrlC()
 	r := &sweptRun{sweptFleet: f, command: command, fault: fault, ctrlC: ctrlC}
 	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
 		if r.noteSent(s, step) {
-			return r.strike(s, do)
+			return r.runStepWithFault(s, do)
 		}
 		return do()
 	}))
@@ -184,8 +184,8 @@ func (r *sweptRun) noteSent(s *homelabv1.Step, target string) bool {
 	return strikes
 }
 
-// strike carries a step out with the run's fault.
-func (r *sweptRun) strike(s *homelabv1.Step, do func() error) error {
+// runStepWithFault carries a step out with the run's fault.
+func (r *sweptRun) runStepWithFault(s *homelabv1.Step, do func() error) error {
 	switch r.fault {
 	case agentStalls:
 		r.stall(s.GetHost())
@@ -205,7 +205,7 @@ func (r *sweptRun) strike(s *homelabv1.Step, do func() error) error {
 		return errors.New("exit status 255")
 	case personCancels:
 		r.ctrlC()
-		until(r.T, "the stop request", r.hasStopped)
+		waitUntil(r.T, "the stop request", r.hasStopped)
 	case pauseBegins:
 		r.c.pauseNow(r.T, "not now")
 	case noFault:
@@ -272,7 +272,7 @@ func (r *sweptRun) recover() {
 		if problems := fmt.Sprint(r.c.problems(r.T)); strings.Contains(problems, "failed") {
 			r.errorf("the interruption is called a failure: %s", problems)
 		}
-		if r.typeCommand(strings.Fields(r.command.line)) != 0 || len(r.behind()) > 0 {
+		if r.typeCommand(strings.Fields(r.command.line)) != 0 || len(r.outdatedMachines()) > 0 {
 			r.errorf("the same command has not finished the update")
 		}
 	} else if len(stopped)+len(cordoned) > 0 {
@@ -321,7 +321,7 @@ func (f *sweptFleet) describe() string {
 		fmt.Fprintln(&b, vm.name, "generation", vm.id.GetGeneration(), vm.power, "boots", vm.system.boots, vm.disks, f.layouts[vm],
 			node.GetVersion(), "ready", fact.IsYes(node.GetReady()), "cordoned", node.GetCordoned())
 	})
-	f.locked(func() { fmt.Fprintln(&b, "members", len(f.members), "joins", f.joins, "clusters", f.inits) })
-	fmt.Fprintln(&b, "rebooted", f.rebooted(), "not updated", f.behind())
+	f.withLock(func() { fmt.Fprintln(&b, "members", len(f.members), "joins", f.joins, "clusters", f.inits) })
+	fmt.Fprintln(&b, "rebooted", f.rebootedHosts(), "not updated", f.outdatedMachines())
 	return b.String()
 }

@@ -29,8 +29,8 @@ func (r *running) revoke(t *testing.T, serial string) {
 	}
 }
 
-// token makes a token for a host.
-func (r *running) token(t *testing.T, host string) *controllerv1.CreateTokenResponse {
+// createToken makes a token for a host.
+func (r *running) createToken(t *testing.T, host string) *controllerv1.CreateTokenResponse {
 	t.Helper()
 	resp, err := r.client.CreateToken(t.Context(), &controllerv1.CreateTokenRequest{Name: host})
 	if err != nil {
@@ -43,8 +43,8 @@ func (r *running) token(t *testing.T, host string) *controllerv1.CreateTokenResp
 func TestSelfRevocationCompletesAndIsAudited(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	f.issuing()
-	c := f.up()
+	f.installIssuingCA()
+	c := f.startController()
 	if _, err := c.client.Trust(t.Context(), &controllerv1.TrustRequest{}); err != nil {
 		t.Fatal(err)
 	}
@@ -66,12 +66,12 @@ func TestSelfRevocationCompletesAndIsAudited(t *testing.T) {
 	}
 }
 
-func TestTheAuditTellsWhoEnrolledAndWhoWasRefused(t *testing.T) {
+func TestAuditRecordsAcceptedAndRefusedEnrolments(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	f.issuing()
-	c := f.up()
-	token := c.token(t, "pve7")
+	f.installIssuingCA()
+	c := f.startController()
+	token := c.createToken(t, "pve7")
 	enrol := func() error {
 		key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 		_, err := fleettest.Enrol(t.Context(), token.GetEnrol(), key, token.GetToken(), nil)
@@ -105,11 +105,11 @@ func TestTheAuditTellsWhoEnrolledAndWhoWasRefused(t *testing.T) {
 	}
 }
 
-func TestAFurtherControllerEnrolsWithATokenOfItsOwnAndItsKeys(t *testing.T) {
+func TestAdditionalControllerEnrolsWithItsOwnTokenAndKeys(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	f.issuing()
-	token := f.up().token(t, "pve7").GetToken()
+	f.installIssuingCA()
+	token := f.startController().createToken(t, "pve7").GetToken()
 	dir := t.TempDir()
 	var endpoints []string
 	e := enrol.Request{Controller: "127.0.0.1:1", Token: token, Config: filepath.Join(dir, "c.yaml"), State: dir, Out: io.Discard}

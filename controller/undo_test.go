@@ -14,20 +14,20 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-// alone is a Spec with one guest, which is not a k3s node.
-func alone() []byte {
+// singleGuestSpec is a Spec with one guest, which is not a k3s node.
+func singleGuestSpec() []byte {
 	text := strings.Replace(string(fleettest.Spec(1)), "    k3s: {role: server}\n", "", 1)
 	return []byte(strings.Replace(text, "k3s: {version: v1.35.0+k3s1}\n", "", 1))
 }
 
-// TestAnUndoBringsTheOldDiskBackAndCanBeUndone: what is on a system disk outlives a recreation and a
+// TestUndoBringsTheOldDiskBackAndCanBeUndone: what is on a system disk outlives a recreation and a
 // deletion, after which nothing else is remembered of the guest.
-func TestAnUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
+func TestUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
 	f.keeps = true
-	c := f.up()
-	c.apply(t.Context(), alone(), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), singleGuestSpec(), "", true).mustBeComplete(t)
 	vms := f.agents["pve1"].vms
 
 	wantDisks := func(want string, others ...string) {
@@ -52,9 +52,9 @@ func TestAnUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 	f.mu.Lock()
 	vms[201].disks["scsi0"] = "the photos"
 	f.mu.Unlock()
-	before := c.guest(t, "k3s-1")
+	before := c.guestRecord(t, "k3s-1")
 
-	c.operate(t, opRecreate, "k3s-1").did(t)
+	c.runOperation(t, opRecreate, "k3s-1").mustBeComplete(t)
 	wantDisks("of generation 2", "the photos")
 	w, err := c.watcher.Status(t.Context(), true, false)
 	if err != nil {
@@ -85,7 +85,7 @@ func TestAnUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 	}
 
 	const undo = controllerv1.OperationKind_OPERATION_KIND_UNDO
-	c.operate(t, undo, "k3s-1").did(t)
+	c.runOperation(t, undo, "k3s-1").mustBeComplete(t)
 	wantDisks("the photos", "of generation 2")
 	boot := f.agents["pve1"].asked["boot/pve1/k3s-1"].GetWant()
 	if boot.GetDiskGeneration() != 1 {
@@ -100,7 +100,7 @@ func TestAnUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 	if boot.GetMachineId() != "" {
 		t.Errorf("boot.MachineId = %q, want none", boot.GetMachineId())
 	}
-	r := c.guest(t, "k3s-1")
+	r := c.guestRecord(t, "k3s-1")
 	if r.Generation != 2 {
 		t.Errorf("Generation = %v, want 2", r.Generation)
 	}
@@ -113,57 +113,57 @@ func TestAnUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 	if r.ReadyAt.IsZero() {
 		t.Error("ReadyAt is not set, want a time")
 	}
-	c.apply(t.Context(), alone(), "", true).mustPlanNothing(t)
+	c.apply(t.Context(), singleGuestSpec(), "", true).mustPlanNothing(t)
 
-	c.operate(t, undo, "k3s-1").did(t)
+	c.runOperation(t, undo, "k3s-1").mustBeComplete(t)
 	wantDisks("of generation 2", "the photos")
-	c.operate(t, undo, "k3s-1").did(t)
+	c.runOperation(t, undo, "k3s-1").mustBeComplete(t)
 
-	c.operate(t, opDelete, "k3s-1", "k3s-1").did(t)
+	c.runOperation(t, opDelete, "k3s-1", "k3s-1").mustBeComplete(t)
 	wantDisks("", "of generation 2", "the photos")
-	if o := c.operate(t, undo, "k3s-1"); !strings.Contains(o.notes(), "to create it: hlctl apply") {
+	if o := c.runOperation(t, undo, "k3s-1"); !strings.Contains(o.notes(), "to create it: hlctl apply") {
 		t.Errorf("without a VM: %v %s", o.err, o.notes())
 	}
 
-	without := []byte(strings.Split(string(alone()), "guests:\n")[0] + "guests: {}\n")
+	without := []byte(strings.Split(string(singleGuestSpec()), "guests:\n")[0] + "guests: {}\n")
 	if o := c.apply(t.Context(), without, "", true); o.err != nil {
 		t.Fatal(o.err)
 	}
-	if o := c.operate(t, undo, "k3s-1"); !strings.Contains(o.notes(), "count of guests.k3s to 1 if it has one, or add guests.k3s-1 to the Spec again, then: hlctl apply") {
+	if o := c.runOperation(t, undo, "k3s-1"); !strings.Contains(o.notes(), "count of guests.k3s to 1 if it has one, or add guests.k3s-1 to the Spec again, then: hlctl apply") {
 		t.Errorf("without a guest: %v %s", o.err, o.notes())
 	}
 
-	o := c.apply(t.Context(), alone(), "", true)
-	o.did(t)
+	o := c.apply(t.Context(), singleGuestSpec(), "", true)
+	o.mustBeComplete(t)
 	if !strings.Contains(o.notes(), "the old system disk is retained in VM") {
 		t.Errorf("made again: %s", o.notes())
 	}
-	c.operate(t, undo, "k3s-1").did(t)
+	c.runOperation(t, undo, "k3s-1").mustBeComplete(t)
 	wantDisks("the photos", "of generation 2", "of generation 3")
 
 	// Each disk that was in use is retained, whatever else is. The newest comes back.
-	c.operate(t, opRecreate, "k3s-1").did(t)
-	c.operate(t, opRecreate, "k3s-1").did(t)
-	c.operate(t, undo, "k3s-1").did(t)
+	c.runOperation(t, opRecreate, "k3s-1").mustBeComplete(t)
+	c.runOperation(t, opRecreate, "k3s-1").mustBeComplete(t)
+	c.runOperation(t, undo, "k3s-1").mustBeComplete(t)
 	wantDisks("of generation 4", "of generation 2", "of generation 3", "of generation 5", "the photos")
 }
 
-// TestAnUndoThatIsCutOffIsFinishedByTheNext, whichever of its steps was the last: the VM is not started
+// TestInterruptedUndoIsFinishedByTheNext, whichever of its steps was the last: the VM is not started
 // without a system disk, and no disk is lost.
-func TestAnUndoThatIsCutOffIsFinishedByTheNext(t *testing.T) {
+func TestInterruptedUndoIsFinishedByTheNext(t *testing.T) {
 	t.Parallel()
 	const undo = controllerv1.OperationKind_OPERATION_KIND_UNDO
 	for _, at := range []string{"detach", "attach", "start", "boot"} {
 		t.Run(at, func(t *testing.T) {
 			f := newFleet(t, hostNames(1)...)
 			f.keeps = true
-			c := f.up()
-			c.apply(t.Context(), alone(), "", true).did(t)
+			c := f.startController()
+			c.apply(t.Context(), singleGuestSpec(), "", true).mustBeComplete(t)
 			f.mu.Lock()
 			vms := f.agents["pve1"].vms
 			vms[201].disks["scsi0"] = "the photos"
 			f.mu.Unlock()
-			c.operate(t, opRecreate, "k3s-1").did(t)
+			c.runOperation(t, opRecreate, "k3s-1").mustBeComplete(t)
 
 			f.fail = func(s *homelabv1.Step) error {
 				if strings.HasPrefix(s.GetId(), at+"/") {
@@ -171,16 +171,16 @@ func TestAnUndoThatIsCutOffIsFinishedByTheNext(t *testing.T) {
 				}
 				return nil
 			}
-			if o := c.operate(t, undo, "k3s-1"); o.summary.GetFailed() != 1 {
+			if o := c.runOperation(t, undo, "k3s-1"); o.summary.GetFailed() != 1 {
 				t.Fatalf("got %v, %v; want one failed step", o.err, o.summary)
 			}
 
 			f.fail = nil
-			next := func() outcome { return c.operate(t, undo, "k3s-1") }
+			next := func() outcome { return c.runOperation(t, undo, "k3s-1") }
 			if at == "start" || at == "boot" { // it has the disk
-				next = func() outcome { return c.apply(t.Context(), alone(), "", true) }
+				next = func() outcome { return c.apply(t.Context(), singleGuestSpec(), "", true) }
 			}
-			next().did(t)
+			next().mustBeComplete(t)
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			vm := vms[201]

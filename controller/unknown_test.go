@@ -19,12 +19,12 @@ const (
 	forGood = 1 << 30
 )
 
-// silentAt returns three servers that become unreachable at a moment such as "after drain". also happens at that moment too.
-func silentAt(t *testing.T, moment string, looks int, also func(*fakeFleet)) (*fakeFleet, *running) {
+// newClusterUnreachableAt returns three servers that become unreachable at a moment such as "after drain". also happens at that moment too.
+func newClusterUnreachableAt(t *testing.T, moment string, looks int, also func(*fakeFleet)) (*fakeFleet, *running) {
 	t.Helper()
 	f := newFleet(t, hostNames(3)...)
-	c := f.up()
-	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(3), "", true).mustBeComplete(t)
 	c.engine.Timing.Answer = time.Minute
 
 	begin := sync.OnceFunc(func() {
@@ -58,18 +58,18 @@ func drainOf(host string) *controllerv1.ApplyRequest {
 	return &controllerv1.ApplyRequest{Operation: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DRAIN, Host: host}, Yes: true}
 }
 
-func TestABlipOfTheAPIEndsNoRun(t *testing.T) {
+func TestBriefAPIOutageDoesNotEndRun(t *testing.T) {
 	t.Parallel()
 	for _, moment := range []string{"at once", "before drain", "after drain", "after stop"} {
 		t.Run(moment, func(t *testing.T) {
-			f, c := silentAt(t, moment, blip, nothingElse)
-			o := c.ask(t.Context(), drainOf("pve1"))
-			o.did(t)
+			f, c := newClusterUnreachableAt(t, moment, blip, nothingElse)
+			o := c.sendApply(t.Context(), drainOf("pve1"))
+			o.mustBeComplete(t)
 			said := o.texts(homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS) + o.texts(homelabv1.EventKind_EVENT_KIND_WAITING)
-			if !f.cordoned("k3s-1") {
+			if !f.isCordoned("k3s-1") {
 				t.Error("k3s-1 is schedulable, want it cordoned")
 			}
-			if !f.sent("stop") {
+			if !f.wasStepSent("stop") {
 				t.Error("no stop step was sent, want one")
 			}
 			if o.summary.GetApiSilent() {
@@ -80,59 +80,59 @@ func TestABlipOfTheAPIEndsNoRun(t *testing.T) {
 	}
 }
 
-func TestABlipBeforeAnUncordonUsesUpNoAttempts(t *testing.T) {
+func TestBriefOutageBeforeUncordonUsesNoAttempts(t *testing.T) {
 	t.Parallel()
-	_, c := silentAt(t, "before uncordon", blip, nothingElse)
-	c.operate(t, controllerv1.OperationKind_OPERATION_KIND_RESTART, "k3s-2").did(t)
+	_, c := newClusterUnreachableAt(t, "before uncordon", blip, nothingElse)
+	c.runOperation(t, controllerv1.OperationKind_OPERATION_KIND_RESTART, "k3s-2").mustBeComplete(t)
 }
 
-func TestAServerThatDiesDuringABlipKeepsTheNextFromStopping(t *testing.T) {
+func TestServerThatDiesDuringBriefOutageKeepsTheNextFromStopping(t *testing.T) {
 	t.Parallel()
-	f, c := silentAt(t, "after drain", blip, func(f *fakeFleet) { f.stopped() })
-	failed := c.ask(t.Context(), drainOf("pve1")).failures()
-	if f.sent("stop") {
+	f, c := newClusterUnreachableAt(t, "after drain", blip, func(f *fakeFleet) { f.stopSecondServer() })
+	failed := c.sendApply(t.Context(), drainOf("pve1")).failures()
+	if f.wasStepSent("stop") {
 		t.Error("the stop step was sent, want none")
 	}
-	if f.cordoned("k3s-1") {
+	if f.isCordoned("k3s-1") {
 		t.Error("k3s-1 is cordoned, want it schedulable")
 	}
 	expect.Contains(t, failed, "quorum")
 	expect.Absent(t, failed, "timed out after")
 }
 
-func TestACheckThatStaysUnknownFailsWithAWayOut(t *testing.T) {
+func TestCheckThatStaysUnknownFailsWithAFix(t *testing.T) {
 	t.Parallel()
-	f, c := silentAt(t, "after drain", forGood, nothingElse)
+	f, c := newClusterUnreachableAt(t, "after drain", forGood, nothingElse)
 	c.engine.Timing.Answer = 20 * time.Millisecond
-	failed := c.ask(t.Context(), drainOf("pve1")).failures()
-	if f.sent("stop") {
+	failed := c.sendApply(t.Context(), drainOf("pve1")).failures()
+	if f.wasStepSent("stop") {
 		t.Error("the stop step was sent, want none")
 	}
 	expect.Contains(t, failed, "timed out after", "hlctl status")
 }
 
-func TestNoHostIsDrainedWhileProxmoxsVotesAreUnknown(t *testing.T) {
+func TestHostIsNotDrainedWhileProxmoxVotesAreUnknown(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.bootID = "first" // but they answer no inspection
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	c.engine.Timing.Answer = 20 * time.Millisecond
-	o := c.ask(t.Context(), drainOf("pve1"))
+	o := c.sendApply(t.Context(), drainOf("pve1"))
 	if o.err == nil {
 		t.Fatal("got no error, want one")
 	}
 	expect.Contains(t, o.err.Error(), "whether Proxmox keeps its quorum")
-	if f.sent("drain") {
+	if f.wasStepSent("drain") {
 		t.Error("the drain step was sent, want none")
 	}
 }
 
-func TestAJoinKeepsTheOldLabelsWhileTheAPIIsSilent(t *testing.T) {
+func TestJoinKeepsOldLabelsWhileAPIIsUnreachable(t *testing.T) {
 	t.Parallel()
-	f, c := silentAt(t, "after join", forGood, nothingElse)
+	f, c := newClusterUnreachableAt(t, "after join", forGood, nothingElse)
 	c.engine.Timing.Answer = 0
-	f.locked(func() { f.nodes["k3s-3"].Labels = []string{"disk=ssd"} })
-	c.operate(t, controllerv1.OperationKind_OPERATION_KIND_REJOIN, "k3s-3").failsWith(t, "does not list the node")
+	f.withLock(func() { f.nodes["k3s-3"].Labels = []string{"disk=ssd"} })
+	c.runOperation(t, controllerv1.OperationKind_OPERATION_KIND_REJOIN, "k3s-3").failsWith(t, "does not list the node")
 	if must(c.Store.Guests.All(t.Context()))["k3s-3"].OldNode == nil {
 		t.Error("the labels of the old Node are forgotten; want them in the record")
 	}

@@ -11,14 +11,14 @@ import (
 
 // withRouter returns a fleet whose first two hosts need a reboot, and somebody's VM on pve1.
 func withRouter(t *testing.T) (*fakeFleet, *running, *fakeVM) {
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	router := &fakeVM{name: "router", id: &homelabv1.Identity{Vmid: 151}, power: homelabv1.Power_POWER_RUNNING, hw: &homelabv1.Hardware{Onboot: true}}
-	f.locked(func() { f.agents["pve1"].vms[151] = router })
+	f.withLock(func() { f.agents["pve1"].vms[151] = router })
 	f.offerKernel("pve1", "pve2")
 	return f, c, router
 }
 
-func TestNoHostRebootsWhileTheRouterOfAnotherIsNotBack(t *testing.T) {
+func TestHostRebootWaitsForRouterOfAnotherHost(t *testing.T) {
 	t.Parallel()
 	for name, wayOut := range map[string]func(*fakeVM, *controllerv1.Operation){
 		"it is started":    func(vm *fakeVM, _ *controllerv1.Operation) { vm.power = homelabv1.Power_POWER_RUNNING },
@@ -27,69 +27,69 @@ func TestNoHostRebootsWhileTheRouterOfAnotherIsNotBack(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f, c, router := withRouter(t)
-			f.locked(func() { router.broken = true })
+			f.withLock(func() { router.broken = true })
 
 			for _, says := range []string{"Proxmox has not started VM 151 (router)", "not running since pve1 went down: VM 151 (router)"} {
-				c.ask(t.Context(), updateOfAll())
+				c.sendApply(t.Context(), updateOfAll())
 				if said := c.lastRunSaid(t); !strings.Contains(said, says) {
 					t.Fatalf("output = %q, want it to contain %q", said, says)
 				}
-				if got := f.rebooted(); len(got) != 1 {
+				if got := f.rebootedHosts(); len(got) != 1 {
 					t.Fatalf("rebooted = %v, want one", got)
 				}
 				c.kill()
-				c = f.up()
+				c = f.startController()
 			}
 
 			req := updateOfAll()
-			f.locked(func() { wayOut(router, req.GetOperation()) })
-			c.ask(t.Context(), req)
+			f.withLock(func() { wayOut(router, req.GetOperation()) })
+			c.sendApply(t.Context(), req)
 			f.mustBeBehind()
 
-			f.locked(func() { f.powerOff(router) }) // that is its owner's business now
+			f.withLock(func() { f.powerOff(router) }) // that is its owner's business now
 			f.offerKernel("pve3")
-			c.ask(t.Context(), updateOfAll())
+			c.sendApply(t.Context(), updateOfAll())
 			f.mustBeBehind()
 		})
 	}
 }
 
-func TestTheNextHostWaitsForAStartDelay(t *testing.T) {
+func TestNextHostWaitsForAStartDelay(t *testing.T) {
 	t.Parallel()
 	f, c, router := withRouter(t)
-	f.locked(func() {
+	f.withLock(func() {
 		f.describes = true
 		router.hw.Startup = &homelabv1.Startup{UpSeconds: 600}
 	})
 	f.at = func(_, _ string, s *homelabv1.Step) {
-		f.locked(func() {
+		f.withLock(func() {
 			if ran := f.clock.now().Sub(router.started); s.GetId() == "reboot/pve2" && ran < 10*time.Minute {
 				t.Errorf("the router has run for only %v", ran)
 			}
 		})
 	}
-	c.ask(t.Context(), updateOfAll())
+	c.sendApply(t.Context(), updateOfAll())
 	f.mustBeBehind()
 }
 
-func TestNoOverrideCoversAVMThatRanWhenTheCommandBegan(t *testing.T) {
+func TestOverrideDoesNotCoverVMThatRanWhenTheCommandBegan(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"local", "151"} {
 		f, c, router := withRouter(t)
-		f.locked(func() {
+		f.withLock(func() {
 			router.name = "local" // like a storage
 			router.broken = true
 		})
 		c.problems(t)
 		req := updateOfAll()
 		req.Operation.Despite = []string{name}
-		if o := c.ask(t.Context(), req); len(f.rebooted()) != 1 {
-			t.Errorf("--despite %s rebooted %v (%v); want only pve1", name, f.rebooted(), o.err)
+		if o := c.sendApply(t.Context(), req); len(f.rebootedHosts()) != 1 {
+			t.Errorf("--despite %s rebooted %v (%v); want only pve1", name, f.rebootedHosts(), o.err)
 		}
 
 		req.Operation.Despite = []string{"local"}
-		if c.ask(t.Context(), req); len(f.rebooted()) != 1 {
-			t.Errorf("a second command rebooted %v; want only pve1", f.rebooted())
+		if c.sendApply(t.Context(), req); len(f.rebootedHosts()) != 1 {
+			t.Errorf("a second command rebooted %v; want only pve1", f.rebootedHosts())
 		}
 	}
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-func TestADrainOfAHostThatStopsNoGuestIsNotRecorded(t *testing.T) {
+func TestDrainOfAHostThatStopsNoGuestIsNotRecorded(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	drain := &controllerv1.ApplyRequest{Operation: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DRAIN, Host: "pve2"}, Yes: true}
 	f.fail = func(s *homelabv1.Step) error {
 		if s.GetAction() == homelabv1.Action_ACTION_STOP {
@@ -22,7 +22,7 @@ func TestADrainOfAHostThatStopsNoGuestIsNotRecorded(t *testing.T) {
 		return nil
 	}
 
-	o := c.ask(t.Context(), drain)
+	o := c.sendApply(t.Context(), drain)
 	drains := must(c.Store.Drains.All(t.Context()))
 	if o.summary.GetFailed() != 1 {
 		t.Errorf("failed steps = %v, want 1", o.summary.GetFailed())
@@ -30,24 +30,24 @@ func TestADrainOfAHostThatStopsNoGuestIsNotRecorded(t *testing.T) {
 	if len(drains) != 0 {
 		t.Errorf("drains = %v, want none", drains)
 	}
-	if f.cordoned("k3s-2") {
+	if f.isCordoned("k3s-2") {
 		t.Error("k3s-2 is cordoned, want it schedulable")
 	}
 
 	f.fail = nil
-	c.ask(t.Context(), drain).did(t)
+	c.sendApply(t.Context(), drain).mustBeComplete(t)
 	if drains := must(c.Store.Drains.All(t.Context())); len(drains) != 1 {
 		t.Errorf("drains = %v, want one", drains)
 	}
-	if !f.cordoned("k3s-2") {
+	if !f.isCordoned("k3s-2") {
 		t.Error("k3s-2 is schedulable, want it cordoned")
 	}
 }
 
-func TestASpecThatIsRefusedIsNotStored(t *testing.T) {
+func TestSpecThatIsRefusedIsNotStored(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := whole(t, f)
+	c := newAppliedCluster(t, f)
 	stored := func(text []byte) bool {
 		t.Helper()
 		o := c.apply(t.Context(), text, "", true)
@@ -72,7 +72,7 @@ func TestASpecThatIsRefusedIsNotStored(t *testing.T) {
 	}
 
 	// This Spec causes the refusal on purpose. Without it, heal would recreate the guest.
-	f.stopped()
+	f.stopSecondServer()
 	if !stored(bytes.Replace(withDisk(), []byte("onUnhealthy: recreate"), []byte("onUnhealthy: report\n  timeouts: {soak: 0s}"), 1)) {
 		t.Error("a Spec that leaves a stopped guest to a person is not stored")
 	}

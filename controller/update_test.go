@@ -18,9 +18,9 @@ import (
 
 const day = 24 * time.Hour
 
-// maintainable returns three hosts that can be updated, with the guests of a Spec. The controller does nothing in the
+// newUpdatableFleet returns three hosts that can be updated, with the guests of a Spec. The controller does nothing in the
 // background, and the clock jumps whenever a plan waits.
-func maintainable(t *testing.T, text []byte, notifyURLs ...string) (*fakeFleet, *running) {
+func newUpdatableFleet(t *testing.T, text []byte, notifyURLs ...string) (*fakeFleet, *running) {
 	t.Helper()
 	f := newFleet(t, hostNames(3)...)
 	f.maintains = true
@@ -32,9 +32,9 @@ func maintainable(t *testing.T, text []byte, notifyURLs ...string) (*fakeFleet, 
 		c.engine.Timing.EvidenceSlack = time.Minute
 		c.planner.MakePlan = f.planAndWait
 	}
-	c := f.up()
-	c.apply(t.Context(), text, "", true).did(t)
-	f.locked(func() { f.steps = nil })
+	c := f.startController()
+	c.apply(t.Context(), text, "", true).mustBeComplete(t)
+	f.withLock(func() { f.steps = nil })
 	return f, c
 }
 
@@ -81,58 +81,58 @@ func (f *fakeFleet) failAt(a homelabv1.Action) {
 
 func (f *fakeFleet) mustBeBehind(names ...string) {
 	f.T.Helper()
-	if got := f.behind(); !slices.Equal(got, names) {
+	if got := f.outdatedMachines(); !slices.Equal(got, names) {
 		f.T.Errorf("not updated are %v, want %v; steps: %v", got, names, f.steps)
 	}
 }
 
-func TestALaterPartRemovesNoPackageThatThePlanDidNotName(t *testing.T) {
+func TestLaterPhaseRemovesOnlyPackagesThatThePlanNamed(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("pve1", "pve2")
-	f.before(homelabv1.Action_ACTION_REBOOT, func() {
-		f.locked(func() { f.agents["pve2"].system.removals = []string{"zfs-zed"} })
+	f.beforeFirstStep(homelabv1.Action_ACTION_REBOOT, func() {
+		f.withLock(func() { f.agents["pve2"].system.removals = []string{"zfs-zed"} })
 	})
-	o := c.ask(t.Context(), updateOfAll())
+	o := c.sendApply(t.Context(), updateOfAll())
 	expect.Error(t, o.err, errdefs.ErrRefused, "was not in the confirmed plan")
 	f.mustBeBehind("pve2")
 }
 
-func TestNothingFollowsAHostThatIsNotBackFromItsReboot(t *testing.T) {
+func TestUpdateStopsAtHostThatIsNotBackFromReboot(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("pve1", "pve2")
-	f.locked(func() { f.agents["pve1"].staysOff = true })
-	o := c.ask(t.Context(), updateOfAll())
+	f.withLock(func() { f.agents["pve1"].staysOff = true })
+	o := c.sendApply(t.Context(), updateOfAll())
 	if want := "Wait for pve1 and its guests"; o.plan.GetTitle() != want {
 		t.Errorf("plan.Title = %q, want %q", o.plan.GetTitle(), want)
 	}
 	if o.summary.GetRefused() == 0 {
 		t.Error("refused = 0, want at least 1")
 	}
-	if got := f.rebooted(); !slices.Equal(got, []string{"pve1"}) {
+	if got := f.rebootedHosts(); !slices.Equal(got, []string{"pve1"}) {
 		t.Errorf("rebooted = %v, want only pve1", got)
 	}
 }
 
-func TestNothingFollowsAHostThatIsNotSeenToRunItsUpdate(t *testing.T) {
+func TestUpdateStopsAtHostNotSeenToRunItsUpdate(t *testing.T) {
 	t.Parallel()
 	for says, afterBoot := range map[string]func(*fakeSystem){
 		"a reboot is still required": func(s *fakeSystem) { s.installed = newKernel },
 		"cannot check whether":       func(s *fakeSystem) { s.unreadable = true },
 	} {
-		f, c := maintainable(t, webSpec())
+		f, c := newUpdatableFleet(t, webSpec())
 		f.offerKernel("pve1", "pve2")
 		f.at = func(when, host string, s *homelabv1.Step) {
 			if when == "after" && s.GetId() == "reboot/pve1" {
-				f.locked(func() { afterBoot(&f.agents[host].system) })
+				f.withLock(func() { afterBoot(&f.agents[host].system) })
 			}
 		}
-		c.ask(t.Context(), updateOfAll())
+		c.sendApply(t.Context(), updateOfAll())
 		if said := c.lastRunSaid(t); !strings.Contains(said, says) {
 			t.Errorf("%s: output = %q, want it to contain %q", says, said, says)
 		}
-		if got := f.rebooted(); len(got) != 1 {
+		if got := f.rebootedHosts(); len(got) != 1 {
 			t.Errorf("%s: rebooted = %v, want one", says, got)
 		}
 	}

@@ -43,7 +43,7 @@ const (
 )
 
 // Each fault strikes during the update of pve2, so one host is done and one is to come. With -v, the test prints what came of each.
-func TestAFaultInAnUpdateOfHostsIsOvercomeOrReachesAPerson(t *testing.T) {
+func TestHostUpdateFaultIsOvercomeOrReported(t *testing.T) {
 	t.Parallel()
 	faults := []updateFault{killedController, hostPowerCut, fullPowerCut, hostStaysOff, personPauses}
 	phases := []turnPhase{duringInstallation, duringDrain, duringReboot, duringReturn}
@@ -82,23 +82,23 @@ func updateWithFault(t *testing.T, fault updateFault, phase turnPhase) *struckUp
 	u := &struckUpdate{t: t, fault: fault, phase: phase}
 	phone := httptest.NewServer(http.HandlerFunc(u.receive))
 	t.Cleanup(phone.Close)
-	u.f, u.c = maintainable(t, fleettest.Spec(3), "generic+"+phone.URL)
+	u.f, u.c = newUpdatableFleet(t, fleettest.Spec(3), "generic+"+phone.URL)
 	if fault == hostStaysOff {
 		u.c.engine.Timing.Answer = 100 * time.Millisecond
 	}
 	u.f.offerKernel("pve1", "pve2", "pve3", "k3s-1", "k3s-2", "k3s-3")
 	u.arm()
-	o := u.c.ask(t.Context(), updateOfAll())
+	o := u.c.sendApply(t.Context(), updateOfAll())
 	if !u.struck.Load() {
 		t.Fatalf("it never came to that: %v, %v", o.err, u.f.steps)
 	}
 	if fault == killedController || fault == fullPowerCut {
 		u.c.kill()
 		u.f.awaitSteps()
-		u.c = u.f.up()
+		u.c = u.f.startController()
 		return u
 	}
-	u.claimedSuccess = o.err == nil && u.c.listed(t)[0].GetState() == store.StateDone
+	u.claimedSuccess = o.err == nil && u.c.listRuns(t)[0].GetState() == store.StateDone
 	return u
 }
 
@@ -106,27 +106,27 @@ func updateWithFault(t *testing.T, fault updateFault, phase turnPhase) *struckUp
 func (u *struckUpdate) arm() {
 	f := u.f
 	if u.phase == duringReboot {
-		f.locked(func() { f.agents["pve2"].staysOff = true })
-		f.whileWaiting = u.strike
+		f.withLock(func() { f.agents["pve2"].staysOff = true })
+		f.whileWaiting = u.injectFault
 		return
 	}
 	f.at = func(when, _ string, s *homelabv1.Step) {
 		reached := map[turnPhase]bool{
 			duringInstallation: s.GetId() == "host_install/pve2",
 			duringDrain:        s.GetGuest() == "k3s-2" && s.GetAction() == homelabv1.Action_ACTION_DRAIN,
-			duringReturn:       s.GetGuest() == "k3s-2" && slices.Contains(f.rebooted(), "pve2"),
+			duringReturn:       s.GetGuest() == "k3s-2" && slices.Contains(f.rebootedHosts(), "pve2"),
 		}
 		if when == "before" && reached[u.phase] {
-			u.strike()
+			u.injectFault()
 		}
 	}
 }
 
-func (u *struckUpdate) strike() {
+func (u *struckUpdate) injectFault() {
 	if u.struck.Swap(true) {
 		return
 	}
-	u.rebootsAtFault.Store(int64(len(u.f.rebooted())))
+	u.rebootsAtFault.Store(int64(len(u.f.rebootedHosts())))
 
 	var losePower []string
 	switch u.fault {
@@ -141,7 +141,7 @@ func (u *struckUpdate) strike() {
 		u.c.pauseNow(u.t, "not now")
 	}
 
-	u.f.locked(func() {
+	u.f.withLock(func() {
 		for _, host := range losePower {
 			u.f.agents[host].switchOff()
 		}
@@ -153,7 +153,7 @@ func (u *struckUpdate) strike() {
 }
 
 func (u *struckUpdate) switchHostsOn() {
-	u.f.locked(func() {
+	u.f.withLock(func() {
 		for _, a := range u.f.agents {
 			if a.off {
 				a.switchOn()
@@ -179,19 +179,19 @@ func (u *struckUpdate) checkUnattended() string {
 	if u.fault == personPauses {
 		return u.checkPause()
 	}
-	behind := u.f.behind()
+	behind := u.f.outdatedMachines()
 	problems := u.c.problems(u.t)
 	switch {
 	case len(behind)+len(problems) == 0:
 		return "all is installed, and runs"
 	case u.claimedSuccess && len(behind) > 0:
-		return u.wrong("the command has succeeded, and %v are not updated", behind)
+		return u.reportFailure("the command has succeeded, and %v are not updated", behind)
 	case len(problems) == 0:
-		return u.wrong("doctor passes, and %v are not updated", behind)
-	case u.fault == hostStaysOff && slices.Contains(u.f.rebooted(), "pve3"):
-		return u.wrong("pve3 has rebooted while pve2 is off")
-	case !u.notified("pve2") && !u.notified("k3s-2"):
-		return u.wrong("no notification names the machine; problems: %v", problems)
+		return u.reportFailure("doctor passes, and %v are not updated", behind)
+	case u.fault == hostStaysOff && slices.Contains(u.f.rebootedHosts(), "pve3"):
+		return u.reportFailure("pve3 has rebooted while pve2 is off")
+	case !u.wasNotified("pve2") && !u.wasNotified("k3s-2"):
+		return u.reportFailure("no notification names the machine; problems: %v", problems)
 	}
 	return "notified; doctor fails: " + strings.Join(problems, ", ")
 }
@@ -199,14 +199,14 @@ func (u *struckUpdate) checkUnattended() string {
 func (u *struckUpdate) checkPause() string {
 	u.c.resumeNow(u.t, "")
 	u.leaveAlone()
-	since := u.f.rebooted()[u.rebootsAtFault.Load():]
+	since := u.f.rebootedHosts()[u.rebootsAtFault.Load():]
 	switch {
 	case len(since) > 0:
-		return u.wrong("%v rebooted after the pause", since)
+		return u.reportFailure("%v rebooted after the pause", since)
 	case u.claimedSuccess:
-		return u.wrong("the command has succeeded")
-	case u.notified("failed"):
-		return u.wrong("a notification calls the pause a failure")
+		return u.reportFailure("the command has succeeded")
+	case u.wasNotified("failed"):
+		return u.reportFailure("a notification calls the pause a failure")
 	}
 	return "no reboot, also after resume; doctor: " + cmp.Or(strings.Join(u.c.problems(u.t), ", "), "passes")
 }
@@ -220,20 +220,20 @@ func (u *struckUpdate) finish() string {
 	var typed []string
 	const patience = 3
 	for range patience {
-		typed = append(typed, u.c.follow(u.t, u.c.firstAdvice(u.t))...)
+		typed = append(typed, u.c.runFix(u.t, u.c.firstAdvice(u.t))...)
 	}
 	if u.fault == personPauses { // nothing has failed, so nothing advises to go on
-		typed = append(typed, u.c.follow(u.t, remediation.Update.To("to go on", "--hosts"))...)
+		typed = append(typed, u.c.runFix(u.t, remediation.Update.To("to go on", "--hosts"))...)
 	}
 	way := cmp.Or(strings.Join(typed, "; "), "none")
-	if left := slices.Concat(u.f.behind(), u.c.problems(u.t), u.cordoned()); len(left) > 0 {
-		return u.wrong("%s, which leaves %v", way, left)
+	if left := slices.Concat(u.f.outdatedMachines(), u.c.problems(u.t), u.cordoned()); len(left) > 0 {
+		return u.reportFailure("%s, which leaves %v", way, left)
 	}
 	return way
 }
 
 func (u *struckUpdate) cordoned() (texts []string) {
-	u.f.locked(func() {
+	u.f.withLock(func() {
 		for name, node := range u.f.nodes {
 			if node.GetCordoned() {
 				texts = append(texts, "cordoned:"+name)
@@ -243,8 +243,8 @@ func (u *struckUpdate) cordoned() (texts []string) {
 	return texts
 }
 
-// wrong fails the test, and returns the text for the table.
-func (u *struckUpdate) wrong(format string, args ...any) string {
+// reportFailure fails the test, and returns the text for the table.
+func (u *struckUpdate) reportFailure(format string, args ...any) string {
 	u.t.Helper()
 	text := fmt.Sprintf(format, args...)
 	u.t.Errorf("%s\nsteps: %v\nnotifications: %q\nlast run: %s", text, u.f.steps, u.notifications(), u.c.lastRunSaid(u.t))
@@ -268,7 +268,7 @@ func (u *struckUpdate) notifications() (texts []string) {
 	return slices.DeleteFunc(append(texts, u.received...), func(text string) bool { return strings.Contains(text, "certificate") })
 }
 
-func (u *struckUpdate) notified(word string) bool {
+func (u *struckUpdate) wasNotified(word string) bool {
 	return slices.ContainsFunc(u.notifications(), func(text string) bool { return strings.Contains(text, word) })
 }
 
@@ -297,12 +297,12 @@ func changingCommands(way remediation.Way) (commands []remediation.Way) {
 	return commands
 }
 
-// follow runs the commands of a fix with --yes, and returns them.
-func (r *running) follow(t *testing.T, way remediation.Way) (lines []string) {
+// runFix runs the commands of a fix with --yes, and returns them.
+func (r *running) runFix(t *testing.T, way remediation.Way) (lines []string) {
 	t.Helper()
 	for _, w := range changingCommands(way) {
 		line := w.Line()
-		o := r.ask(t.Context(), requestOf(t, w))
+		o := r.sendApply(t.Context(), requestOf(t, w))
 		if o.err != nil || o.summary.GetFailed()+o.summary.GetRefused() > 0 {
 			t.Errorf("%s: got %v, want nothing failed or refused\n%s", line, o.err, r.lastRunSaid(t))
 			line += " (WRONG: it fails)"

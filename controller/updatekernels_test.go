@@ -18,64 +18,64 @@ func (f *fakeFleet) changeSystem(machine string, change func(*fakeSystem)) {
 	})
 }
 
-func TestAnInstallationCallsOffTheRebootOfItsHost(t *testing.T) {
+func TestInstallationCancelsTheRebootOfItsHost(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, fleettest.Spec(3))
+	f, c := newUpdatableFleet(t, fleettest.Spec(3))
 	f.offerKernel("pve1", "k3s-1", "pve2")
-	f.before(homelabv1.Action_ACTION_HOST_INSTALL, func() { f.changeSystem("pve1", func(s *fakeSystem) { s.pinned = true }) })
-	c.ask(t.Context(), updateOfAll()).did(t)
+	f.beforeFirstStep(homelabv1.Action_ACTION_HOST_INSTALL, func() { f.changeSystem("pve1", func(s *fakeSystem) { s.pinned = true }) })
+	c.sendApply(t.Context(), updateOfAll()).mustBeComplete(t)
 	f.mustBeBehind()
 	f.clock.advance(time.Hour)
 	if problems := c.problems(t); len(problems) > 0 {
 		t.Errorf("problems = %v, want none", problems)
 	}
-	if got, want := f.rebooted(), []string{"pve2"}; !slices.Equal(got, want) {
+	if got, want := f.rebootedHosts(), []string{"pve2"}; !slices.Equal(got, want) {
 		t.Errorf("rebooted = %v, want %v", got, want)
 	}
 }
 
 func TestOnlyAnotherKernelRebootsAHost(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.changeSystem("pve1", func(s *fakeSystem) { s.asks = true })
 	f.changeSystem("pve2", func(s *fakeSystem) { s.offered = "6.8.12-9-pve" })
-	c.ask(t.Context(), updateOfAll()).did(t)
-	if len(f.rebooted()) > 0 {
-		t.Errorf("rebooted %v", f.rebooted())
+	c.sendApply(t.Context(), updateOfAll()).mustBeComplete(t)
+	if len(f.rebootedHosts()) > 0 {
+		t.Errorf("rebooted %v", f.rebootedHosts())
 	}
 }
 
-func TestAGuestWithoutItsModulesBootsNeitherAloneNorWithItsHost(t *testing.T) {
+func TestGuestWithoutItsModulesBootsNeitherAloneNorWithItsHost(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("pve1")
 	f.changeSystem("web-1", func(s *fakeSystem) {
 		s.installed = newKernel
 		s.obstacle = "it lacks nvidia"
 	})
-	c.ask(t.Context(), updateOf())
-	c.ask(t.Context(), updateOfAll())
+	c.sendApply(t.Context(), updateOf())
+	c.sendApply(t.Context(), updateOfAll())
 	f.mustBeBehind("pve1", "web-1")
 }
 
-func TestNoUpdateRemovesProxmox(t *testing.T) {
+func TestUpdateNeverRemovesProxmox(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("pve1", "pve2")
 	f.changeSystem("pve2", func(s *fakeSystem) { s.removals = []string{"proxmox-ve"} })
-	c.ask(t.Context(), updateOfAll())
+	c.sendApply(t.Context(), updateOfAll())
 	f.mustBeBehind("pve1", "pve2")
 }
 
-func TestAFailedRemovalOfKernelsIsOnlyAWarning(t *testing.T) {
+func TestFailedRemovalOfKernelsIsOnlyAWarning(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, webSpec())
+	f, c := newUpdatableFleet(t, webSpec())
 	f.eachSystem(func(_ string, s *fakeSystem) { s.unneeded = []string{"6.8.12-9-pve"} })
 	f.failAt(homelabv1.Action_ACTION_REMOVE_KERNELS)
 
 	for _, names := range [][]string{{"web-1", "web-2"}, {"web-3", "pve3"}} {
 		f.offerKernel(names...)
-		o := c.ask(t.Context(), updateOfAll())
+		o := c.sendApply(t.Context(), updateOfAll())
 		said := c.lastRunSaid(t)
 		o.mustRun(t)
 		if got := o.summary.GetFailed() + o.summary.GetSkipped(); got > 0 {
@@ -85,7 +85,7 @@ func TestAFailedRemovalOfKernelsIsOnlyAWarning(t *testing.T) {
 		f.mustBeBehind()
 	}
 
-	if o := c.ask(t.Context(), updateOfAll()); len(o.plan.GetSteps()) > 0 {
+	if o := c.sendApply(t.Context(), updateOfAll()); len(o.plan.GetSteps()) > 0 {
 		t.Errorf("a second update does %v", o.plan.GetSteps())
 	}
 }

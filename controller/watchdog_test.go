@@ -20,7 +20,7 @@ func TestSystemdHearsThatAControllerIsReadyAndLives(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", socket)
 	t.Setenv("WATCHDOG_USEC", "20000")
 	f := newFleet(t, hostNames(1)...)
-	f.up()
+	f.startController()
 
 	for _, want := range []string{"READY=1\nSTATUS=controller ", "WATCHDOG=1", "WATCHDOG=1"} {
 		buf := make([]byte, 4096)

@@ -22,11 +22,11 @@ func withOpenWindow(text []byte) []byte {
 
 func TestAfterAFailureNoWindowIsUsedUntilAPersonHasUpdated(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, withOpenWindow(webSpec()))
+	f, c := newUpdatableFleet(t, withOpenWindow(webSpec()))
 	f.offerKernel("web-1")
 	f.failAt(homelabv1.Action_ACTION_INSTALL)
 	c.reconcileOnce(t)
-	if !f.ran("install") {
+	if !f.hasRunStep("install") {
 		t.Fatalf("the window was not used: %v", f.steps)
 	}
 	f.fail = nil
@@ -35,18 +35,18 @@ func TestAfterAFailureNoWindowIsUsedUntilAPersonHasUpdated(t *testing.T) {
 	c.mustStayIdle(t)
 	f.mustBeBehind("web-1")
 
-	c.ask(t.Context(), updateOf()).did(t)
+	c.sendApply(t.Context(), updateOf()).mustBeComplete(t)
 	f.offerKernel("web-2")
 	f.clock.advance(day)
 	c.reconcileOnce(t)
 	f.mustBeBehind()
 }
 
-func TestNoTurnBeginsAfterTheWindowHasClosed(t *testing.T) {
+func TestMachineUpdateDoesNotBeginAfterWindowCloses(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, withOpenWindow(webSpec()))
+	f, c := newUpdatableFleet(t, withOpenWindow(webSpec()))
 	f.offerKernel("web-1", "web-2")
-	f.before(homelabv1.Action_ACTION_INSTALL, func() { f.clock.advance(3 * time.Hour) })
+	f.beforeFirstStep(homelabv1.Action_ACTION_INSTALL, func() { f.clock.advance(3 * time.Hour) })
 	c.reconcileOnce(t)
 	f.mustBeBehind("web-2")
 	f.clock.advance(21 * time.Hour)
@@ -54,9 +54,9 @@ func TestNoTurnBeginsAfterTheWindowHasClosed(t *testing.T) {
 	f.mustBeBehind()
 }
 
-func TestAWindowThatAnotherControllerHasJustUsedIsNotUsedAgain(t *testing.T) {
+func TestWindowThatAnotherControllerHasJustUsedIsNotUsedAgain(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, withOpenWindow(webSpec()))
+	f, c := newUpdatableFleet(t, withOpenWindow(webSpec()))
 	f.offerKernel("web-1")
 	_, closes, _ := must(c.LastSpec(t.Context())).Window.At(c.Now())
 	f.whileInspecting = sync.OnceFunc(func() {
@@ -73,7 +73,7 @@ func TestAWindowThatAnotherControllerHasJustUsedIsNotUsedAgain(t *testing.T) {
 func TestAfterARecoveryWindowsWaitForAnApply(t *testing.T) {
 	t.Parallel()
 	text := withOpenWindow(webSpec())
-	f, c := maintainable(t, text)
+	f, c := newUpdatableFleet(t, text)
 	f.offerKernel("web-1")
 	if err := c.markRecovered(t.Context()); err != nil {
 		t.Fatal(err)
@@ -84,9 +84,9 @@ func TestAfterARecoveryWindowsWaitForAnApply(t *testing.T) {
 	f.mustBeBehind()
 }
 
-func TestThePlanThatSetsAWindowSaysWhenItOpens(t *testing.T) {
+func TestPlanThatSetsAWindowSaysWhenItOpens(t *testing.T) {
 	t.Parallel()
-	_, c := maintainable(t, webSpec())
+	_, c := newUpdatableFleet(t, webSpec())
 	text := withOpenWindow(webSpec())
 	for _, isNew := range []bool{true, false} {
 		notes := fmt.Sprint(c.apply(t.Context(), text, "", true).plan.GetNotes())
@@ -99,7 +99,7 @@ func TestThePlanThatSetsAWindowSaysWhenItOpens(t *testing.T) {
 func TestWindowDefersARestartTwiceForAWorkload(t *testing.T) {
 	t.Parallel()
 	const ofDB = "metadata: {ownerReferences: [{kind: StatefulSet, name: db}]}"
-	f, c := maintainable(t, withOpenWindow(fleettest.Spec(3)))
+	f, c := newUpdatableFleet(t, withOpenWindow(fleettest.Spec(3)))
 	f.changeApps(func(apps *fakePods) {
 		apps.pods = []*workload.Pod{wt.Pod("db-0", "k3s-1", ofDB), wt.Pod("db-1", "k3s-2", ofDB), wt.Pod("db-2", "k3s-3", ofDB, wt.Crashing)}
 	})
@@ -108,13 +108,13 @@ func TestWindowDefersARestartTwiceForAWorkload(t *testing.T) {
 	for window, want := range []bool{false, false, true} {
 		c.reconcileOnce(t)
 		c.reconcileOnce(t) // a snapshot may have had the lock
-		if got := f.sent("stop"); got != want {
-			t.Fatalf("window %d has restarted the node: %t; want %t; last run: %v", window+1, got, want, c.listed(t)[0])
+		if got := f.wasStepSent("stop"); got != want {
+			t.Fatalf("window %d has restarted the node: %t; want %t; last run: %v", window+1, got, want, c.listRuns(t)[0])
 		}
 		f.clock.advance(day)
 	}
 
 	f.offerKernel("k3s-2")
-	c.ask(t.Context(), updateOf()).did(t)
+	c.sendApply(t.Context(), updateOf()).mustBeComplete(t)
 	f.mustBeBehind()
 }

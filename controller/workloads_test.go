@@ -74,9 +74,9 @@ func withShop(t *testing.T, servers int, k3sKeys string, afterDrain func(*fakePo
 	f := newFleet(t, hostNames(servers)...)
 	f.serversReturn = true
 	f.tune = func(c *Controller) { c.engine.Timing.PodLeast = 0 }
-	c := f.up()
+	c := f.startController()
 	text := strings.NewReplacer("defaults:\n", "defaults:\n  timeouts: {verify: 0s}\n", "\nk3s: {", "\nk3s: {"+k3sKeys).Replace(string(fleettest.Spec(servers)))
-	c.apply(t.Context(), []byte(text), "", true).did(t)
+	c.apply(t.Context(), []byte(text), "", true).mustBeComplete(t)
 	f.changeApps(shopIs(""))
 	f.at = func(when, _ string, s *homelabv1.Step) {
 		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_DRAIN {
@@ -86,7 +86,7 @@ func withShop(t *testing.T, servers int, k3sKeys string, afterDrain func(*fakePo
 	return f, c, []byte(text)
 }
 
-func (r *running) misses(t *testing.T, id string) bool {
+func (r *running) hasProblemAfterCheck(t *testing.T, id string) bool {
 	t.Helper()
 	if err := r.watcher.Check(t.Context()); err != nil {
 		t.Fatal(err)
@@ -104,43 +104,43 @@ func (o outcome) failsWith(t *testing.T, words ...string) {
 	}
 }
 
-func TestAWorkloadThatIsNotBackStopsOtherTurnsButNoRepair(t *testing.T) {
+func TestUnreadyWorkloadBlocksOtherUpdatesButNotRepairs(t *testing.T) {
 	t.Parallel()
 	f, c, text := withShop(t, 3, "", shopIs(wt.Crashing))
-	c.operate(t, opRestart, "k3s-1").failsWith(t, "Deployment home/shop has not recovered", "CrashLoopBackOff", "hlctl resume home/shop")
+	c.runOperation(t, opRestart, "k3s-1").failsWith(t, "Deployment home/shop has not recovered", "CrashLoopBackOff", "hlctl resume home/shop")
 
 	c.kill()
-	c = f.up()
+	c = f.startController()
 	f.changeApps(shopIs(wt.Crashing))
-	c.operate(t, opRestart, "k3s-3").failsWith(t, "home/shop")
-	if f.sent("stop") {
+	c.runOperation(t, opRestart, "k3s-3").failsWith(t, "home/shop")
+	if f.wasStepSent("stop") {
 		t.Fatalf("the stop step was sent, want none\n%v", c.problems(t))
 	}
-	if !c.misses(t, shopNotBack) {
+	if !c.hasProblemAfterCheck(t, shopNotBack) {
 		t.Fatalf("problems = %v, want the missing workload", c.problems(t))
 	}
 
-	c.operate(t, opRestart, "k3s-1")
-	if !f.sent("stop") {
+	c.runOperation(t, opRestart, "k3s-1")
+	if !f.wasStepSent("stop") {
 		t.Fatal("the guest whose turn may be the cure has waited")
 	}
 
-	f.stopped()
-	c.apply(t.Context(), text, "", true).did(t)
+	f.stopSecondServer()
+	c.apply(t.Context(), text, "", true).mustBeComplete(t)
 
 	c.resumeNow(t, "home/shop")
-	if c.misses(t, shopNotBack) {
+	if c.hasProblemAfterCheck(t, shopNotBack) {
 		t.Fatal("one Ready pod was accepted as normal, but is still a problem")
 	}
-	c.operate(t, opRestart, "k3s-3").did(t)
+	c.runOperation(t, opRestart, "k3s-3").mustBeComplete(t)
 
-	f.before(homelabv1.Action_ACTION_STOP, func() {
+	f.beforeFirstStep(homelabv1.Action_ACTION_STOP, func() {
 		f.changeApps(func(apps *fakePods) { apps.pods[1] = wt.Pod("shop-2", "k3s-3", wt.Crashing) })
 	})
-	c.operate(t, opRestart, "k3s-3").failsWith(t, "home/shop", "0 of 1 pods Ready")
+	c.runOperation(t, opRestart, "k3s-3").failsWith(t, "home/shop", "0 of 1 pods Ready")
 
 	f.changeApps(shopIs(""))
-	if c.misses(t, shopNotBack) {
+	if c.hasProblemAfterCheck(t, shopNotBack) {
 		t.Fatal("it is back, and still a problem")
 	}
 	if _, err := c.client.Resume(t.Context(), &controllerv1.ResumeRequest{Guest: "home/shop"}); err == nil {
@@ -148,10 +148,10 @@ func TestAWorkloadThatIsNotBackStopsOtherTurnsButNoRepair(t *testing.T) {
 	}
 }
 
-func TestNoPodIsReadUnlessSomethingIsDrained(t *testing.T) {
+func TestPodsAreReadOnlyForDrains(t *testing.T) {
 	t.Parallel()
 	f, c, text := withShop(t, 3, "", shopIs(""))
-	c.operate(t, opRestart, "k3s-1").did(t)
+	c.runOperation(t, opRestart, "k3s-1").mustBeComplete(t)
 	f.changeApps(func(apps *fakePods) {
 		if apps.reads == 0 {
 			t.Error("a restart has read no pods")
@@ -159,7 +159,7 @@ func TestNoPodIsReadUnlessSomethingIsDrained(t *testing.T) {
 		apps.reads = 0
 	})
 	c.apply(t.Context(), text, "", true)
-	c.misses(t, shopNotBack)
+	c.hasProblemAfterCheck(t, shopNotBack)
 	f.changeApps(func(apps *fakePods) {
 		if apps.reads > 0 {
 			t.Errorf("the pods were read %d times", apps.reads)
@@ -167,7 +167,7 @@ func TestNoPodIsReadUnlessSomethingIsDrained(t *testing.T) {
 	})
 }
 
-func TestALookDuringADrainForgetsNoWorkload(t *testing.T) {
+func TestProbeDuringDrainForgetsNoWorkload(t *testing.T) {
 	t.Parallel()
 	f, c, _ := withShop(t, 3, "", nil)
 	f.at = func(when, _ string, s *homelabv1.Step) {
@@ -176,16 +176,16 @@ func TestALookDuringADrainForgetsNoWorkload(t *testing.T) {
 			f.changeApps(shopIs(wt.Crashing))
 		}
 	}
-	c.operate(t, opRestart, "k3s-1").failsWith(t, "home/shop")
+	c.runOperation(t, opRestart, "k3s-1").failsWith(t, "home/shop")
 }
 
 func TestUnknownWorkloadsAreNeitherDrainedNorBack(t *testing.T) {
 	t.Parallel()
 	f, c, _ := withShop(t, 3, "", func(apps *fakePods) { apps.silent = true })
-	c.operate(t, opRestart, "k3s-1").failsWith(t, "wait for the workloads of k3s-1", "unknown")
+	c.runOperation(t, opRestart, "k3s-1").failsWith(t, "wait for the workloads of k3s-1", "unknown")
 	f.changeApps(shopIs(""))
-	c.operate(t, opRestart, "k3s-1").failsWith(t, "drain k3s-1", "unknown")
-	if f.sent("stop") {
+	c.runOperation(t, opRestart, "k3s-1").failsWith(t, "drain k3s-1", "unknown")
+	if f.wasStepSent("stop") {
 		t.Error("it was stopped")
 	}
 }
@@ -213,8 +213,8 @@ func TestOlderAgentsRestartAGuestWithAWarning(t *testing.T) {
 	f, c, _ := withShop(t, 3, "", shopIs(wt.Crashing))
 	f.changeApps(func(apps *fakePods) { apps.tooOld = true })
 	f.budget = true
-	o := c.operate(t, opRestart, "k3s-1")
-	o.did(t)
+	o := c.runOperation(t, opRestart, "k3s-1")
+	o.mustBeComplete(t)
 	notes := o.notes()
 	expect.Contains(t, notes, "hlctl hosts upgrade")
 	if len(o.summary.GetOverrides()) != 1 {
@@ -222,20 +222,20 @@ func TestOlderAgentsRestartAGuestWithAWarning(t *testing.T) {
 	}
 }
 
-func TestAnOlderAgentIsNotAskedToDrainTheOnlyServer(t *testing.T) {
+func TestOlderAgentIsNotAskedToDrainTheOnlyServer(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
 	f.serversReturn = true
-	c := f.up()
+	c := f.startController()
 	text := strings.Replace(string(fleettest.Spec(2)), "{role: server}", "{role: agent}", 1)
-	c.apply(t.Context(), []byte(text), "", true).did(t)
+	c.apply(t.Context(), []byte(text), "", true).mustBeComplete(t)
 	for _, tooOld := range []bool{false, true} {
 		f.changeApps(func(apps *fakePods) { apps.tooOld = tooOld })
-		c.operate(t, opRestart, "k3s-2").did(t)
-		if f.sent("drain") == tooOld {
+		c.runOperation(t, opRestart, "k3s-2").mustBeComplete(t)
+		if f.wasStepSent("drain") == tooOld {
 			t.Errorf("agents too old %t: drained = %t, want %t", tooOld, tooOld, !tooOld)
 		}
-		if f.cordoned("k3s-2") {
+		if f.isCordoned("k3s-2") {
 			t.Errorf("agents too old %t: k3s-2 is cordoned, want it schedulable", tooOld)
 		}
 	}
@@ -243,12 +243,12 @@ func TestAnOlderAgentIsNotAskedToDrainTheOnlyServer(t *testing.T) {
 
 func needsAllPods(apps *fakePods) { apps.budgets = []workload.Budget{wt.Budget("shop", 2, 2, 2)} }
 
-func TestAStopWithoutADrainReportsTheBudgetThatItOverrides(t *testing.T) {
+func TestStopWithoutADrainReportsTheBudgetThatItOverrides(t *testing.T) {
 	t.Parallel()
 	f, c, _ := withShop(t, 1, "", nil)
 	f.changeApps(needsAllPods)
-	o := c.operate(t, opRestart, "k3s-1")
-	o.did(t)
+	o := c.runOperation(t, opRestart, "k3s-1")
+	o.mustBeComplete(t)
 	if all := o.summary.GetOverrides(); len(all) != 1 || workload.Overridden(all[0]) != "k3s-1: overrode PodDisruptionBudget home/shop" {
 		t.Errorf("summary = %v, want one override, of budget home/shop", o.summary)
 	}
@@ -258,33 +258,33 @@ func TestNeverOverrideKeepsAGuestRunning(t *testing.T) {
 	t.Parallel()
 	f, c, _ := withShop(t, 3, "overrideBudgets: never, ", needsAllPods)
 	f.budget = true
-	c.operate(t, opRestart, "k3s-1").failsWith(t, "k3s.overrideBudgets is never", "home/web")
-	if f.sent("stop") {
+	c.runOperation(t, opRestart, "k3s-1").failsWith(t, "k3s.overrideBudgets is never", "home/web")
+	if f.wasStepSent("stop") {
 		t.Fatal("a budget that closes during the drain: the stop step was sent, want none")
 	}
-	if f.cordoned("k3s-1") {
+	if f.isCordoned("k3s-1") {
 		t.Fatal("a budget that closes during the drain: k3s-1 is cordoned, want it schedulable")
 	}
 
 	f.changeApps(needsAllPods)
-	c.ask(t.Context(), drainOf("pve1")).failsWith(t, "k3s.overrideBudgets is never", "home/shop")
-	if f.sent("uncordon") {
+	c.sendApply(t.Context(), drainOf("pve1")).failsWith(t, "k3s.overrideBudgets is never", "home/shop")
+	if f.wasStepSent("uncordon") {
 		t.Error("the uncordon step was sent, want none")
 	}
-	if f.sent("stop") {
+	if f.wasStepSent("stop") {
 		t.Error("the stop step was sent, want none")
 	}
 }
 
 func TestWorkloadsAreNotJudgedDuringAnInterruptedGoal(t *testing.T) {
 	t.Parallel()
-	f, c := maintainable(t, fleettest.Spec(3))
+	f, c := newUpdatableFleet(t, fleettest.Spec(3))
 	f.changeApps(shopIs(""))
 	f.offerKernel("pve1")
-	c = f.killedAt(t, c, updateOf("pve1"), "after drain/pve2/k3s-1")
+	c = f.runAndKillAt(t, c, updateOf("pve1"), "after drain/pve2/k3s-1")
 	must(c.client.Pause(t.Context(), &controllerv1.PauseRequest{KeepsGoals: true}))
 
-	c.misses(t, shopNotBack)
+	c.hasProblemAfterCheck(t, shopNotBack)
 	if got := must(c.Store.Workloads.Get(t.Context(), must(c.ChooseSpec(t.Context())).ID)); len(got) != 1 {
 		t.Errorf("recorded workloads: %v; want the shop", got)
 	}

@@ -101,7 +101,7 @@ func (s *Service) Apply(in *controllerv1.ApplyRequest, stream controllerv1.Contr
 	req.RenamesSpec = in.GetRenamesSpec()
 	req.GoalID = in.GetGoalId()
 	req.By = caller.String()
-	req.What = cut(what, maxAuditText)
+	req.What = truncateText(what, maxAuditText)
 	return s.Reconciler.Apply(ctx, req, stream.Send)
 }
 

@@ -33,7 +33,7 @@ func (s *Service) Auditor() *rpc.Auditor {
 			now := s.Fleet.Now().UTC()
 			a := store.AuditEntry{
 				Time: now, Ended: now, Who: call.Caller.String(), Method: methodName(call.Method),
-				Result: rpc.KindName(err), Text: cut(err.Error(), maxAuditText), Count: n,
+				Result: rpc.KindName(err), Text: truncateText(err.Error(), maxAuditText), Count: n,
 			}
 			s.appendAudit(a)
 		},
@@ -57,10 +57,10 @@ func (s *Service) BeginAudit(ctx context.Context, who, method, what string, on [
 
 		a.Ended = s.Fleet.Now().UTC()
 		a.Result = rpc.KindName(o.Err)
-		a.Text = cut(o.Summary, maxAuditText)
+		a.Text = truncateText(o.Summary, maxAuditText)
 		switch {
 		case o.Err != nil:
-			a.Text = cut(errorText(o.Err), maxAuditText)
+			a.Text = truncateText(errorText(o.Err), maxAuditText)
 		case o.Result != "":
 			a.Result = o.Result
 		}

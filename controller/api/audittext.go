@@ -39,15 +39,15 @@ func describeRequest(request any) (what string, on []string) {
 		if len(req.GetTakeOver()) > 0 {
 			what += ", taking over k3s in " + cutNames(req.GetTakeOver())
 		}
-		return cut(what, maxAuditText), on
+		return truncateText(what, maxAuditText), on
 	case *controllerv1.InspectK3SRequest:
-		return cut(fmt.Sprint("k3s in the VMs ", req.GetVmids()), maxAuditText), auditTargets("host", req.GetHost())
+		return truncateText(fmt.Sprint("k3s in the VMs ", req.GetVmids()), maxAuditText), auditTargets("host", req.GetHost())
 	case *controllerv1.StopGoalRequest:
 		return "goal " + cutName(req.GetGoalId()), nil
 	case *controllerv1.ExecRequest:
 		return cutName(rpc.ProgramName(req.GetArgv())), auditTargets("guest", req.GetGuest())
 	case *controllerv1.PauseRequest:
-		return cut(req.GetReason(), maxAuditText), nil
+		return truncateText(req.GetReason(), maxAuditText), nil
 	case *controllerv1.ResumeRequest:
 		if req.GetGuest() == "" {
 			return "all changes", nil
@@ -83,13 +83,13 @@ func describeRequest(request any) (what string, on []string) {
 		for _, snap := range req.GetSnapshots() {
 			names = append(names, snap.GetName())
 		}
-		return cut("snapshots "+cutNames(names), maxAuditText), auditTargets("snapshot", names...)
+		return truncateText("snapshots "+cutNames(names), maxAuditText), auditTargets("snapshot", names...)
 	case *controllerv1.GetSpecRequest:
 		return "the Spec", nil
 	case *controllerv1.CreateBackupRequest:
 		return "a new backup", nil
 	case *controllerv1.GetBackupRequest:
-		return "backup " + cut(req.GetName(), maxAuditText), nil
+		return "backup " + truncateText(req.GetName(), maxAuditText), nil
 	case *controllerv1.TestNotificationsRequest:
 		return "a test message", nil
 	case *controllerv1.RotateGossipRequest:
@@ -163,7 +163,7 @@ func auditTargets(of string, names ...string) []string {
 }
 
 // cutName shortens a caller's value that is longer than any valid name.
-func cutName(s string) string { return cut(s, maxAuditWord) }
+func cutName(s string) string { return truncateText(s, maxAuditWord) }
 
 func cutNames(list []string) string {
 	var short []string
@@ -173,8 +173,8 @@ func cutNames(list []string) string {
 	return strings.Join(short, ", ")
 }
 
-// cut shortens a text to n bytes, without splitting a character.
-func cut(s string, n int) string {
+// truncateText shortens a text to n bytes, without splitting a character.
+func truncateText(s string, n int) string {
 	if len(s) <= n {
 		return s
 	}

@@ -151,7 +151,7 @@ func maintenanceOf(op *controllerv1.Operation, all []*spec.Spec) (plan.Maintenan
 // typedCommand returns the command of an update or a reboot.
 func typedCommand(in planFields, specName string) *goal.Command {
 	op := in.GetOperation()
-	c := &goal.Command{Name: remediation.Update, Args: once(op.GetNames()), Spec: specName}
+	c := &goal.Command{Name: remediation.Update, Args: uniqueNames(op.GetNames()), Spec: specName}
 	if op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_REBOOT {
 		c.Name = remediation.RebootHost
 	}

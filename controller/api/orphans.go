@@ -59,7 +59,7 @@ func (s *Service) Orphans(ctx context.Context, _ *controllerv1.OrphansRequest) (
 	markPossibleDataDisks(resp.GetOrphans(), mem.Guests)
 	if sp != nil {
 		st := s.Fleet.Assess(withHosts(sp, hosts), fleet.State{Stored: mem, Hosts: hosts})
-		resp.Holders = placeholders(st)
+		resp.Holders = placeholderStatuses(st)
 		resp.Kept = st.KeptDisks()
 		markMovedDisks(resp.GetOrphans(), st)
 	}
@@ -112,7 +112,7 @@ func markMovedDisks(orphans []*homelabv1.Orphan, st *assess.State) {
 	}
 }
 
-func placeholders(st *assess.State) []*controllerv1.HolderStatus {
+func placeholderStatuses(st *assess.State) []*controllerv1.HolderStatus {
 	var list []*controllerv1.HolderStatus
 	for _, h := range st.Holders() {
 		s := &controllerv1.HolderStatus{Host: h.Host, Vmid: h.VM.GetVmid(), Guest: h.Guest, Disks: h.Disks(), DisksUnknown: !fact.IsYes(h.VM.GetReadable()), Needed: st.NeedsHolder(h)}

@@ -28,7 +28,7 @@ func (s *Service) AuditRefusal(r authority.Refusal) {
 		}
 	}
 
-	a := store.AuditEntry{Who: "stranger at " + cutName(r.Source), Method: strings.ToLower(r.Call), Text: cut(r.Reason, maxAuditText)}
+	a := store.AuditEntry{Who: "stranger at " + cutName(r.Source), Method: strings.ToLower(r.Call), Text: truncateText(r.Reason, maxAuditText)}
 	if r.Who != "" {
 		a.What = "as " + cutName(r.Who)
 		a.On = subjectTargets(r.Who)

@@ -76,7 +76,7 @@ func parseOperation(op *controllerv1.Operation) (*assess.Operation, error) {
 	}
 
 	out := &assess.Operation{
-		Kind: kind, Guest: op.GetGuest(), Guests: once(op.GetGuests()), Host: op.GetHost(), VMID: op.GetVmid(), Images: op.GetImages(), Newest: op.GetNewest(),
+		Kind: kind, Guest: op.GetGuest(), Guests: uniqueNames(op.GetGuests()), Host: op.GetHost(), VMID: op.GetVmid(), Images: op.GetImages(), Newest: op.GetNewest(),
 		Version: op.GetK3SVersion(), Back: op.GetBack(), Migrate: op.GetMigrate(), WithoutQuorum: op.GetWithoutQuorum(), Despite: op.GetDespite(),
 		All: op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL, Force: op.GetForce() && kind == assess.OpRestart,
 	}
@@ -126,7 +126,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields, patience flee
 	}
 
 	if len(req.Text) > 0 {
-		req.Spec, err = s.carriedSpec(ctx, req)
+		req.Spec, err = s.parseRequestSpec(ctx, req)
 		req.Written = req.Spec
 	} else {
 		req.Spec, err = s.storedSpec(ctx, in, op)
@@ -193,8 +193,8 @@ func (s *Service) inspectForDrain(ctx context.Context, host string, patience fle
 	return found, err
 }
 
-// once returns the names without repetitions, in their order.
-func once(names []string) (list []string) {
+// uniqueNames returns the names without repetitions, in their order.
+func uniqueNames(names []string) (list []string) {
 	for _, name := range names {
 		if !slices.Contains(list, name) {
 			list = append(list, name)

@@ -16,8 +16,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// carriedSpec parses the Spec of a request, and checks that it takes nothing from another Spec.
-func (s *Service) carriedSpec(ctx context.Context, req request.Request) (*spec.Spec, error) {
+// parseRequestSpec parses the Spec of a request, and checks that it takes nothing from another Spec.
+func (s *Service) parseRequestSpec(ctx context.Context, req request.Request) (*spec.Spec, error) {
 	sp, err := specs.Parse(req.File, req.Text)
 	if err != nil {
 		return nil, err

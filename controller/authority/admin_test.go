@@ -14,7 +14,7 @@ import (
 
 func TestRootOnAControllersHostGetsAnAdminsCertificate(t *testing.T) {
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	path := func(name string) string { return filepath.Join(f.Dir, name) }
 	cfg := Config{
 		Daemon:    config.Daemon{CA: path("ca.pem"), Cert: path("controller-1.pem"), Key: path("controller-1.key")},

@@ -129,7 +129,7 @@ func (a *Authority) Register(r grpc.ServiceRegistrar) {
 // are told both addresses.
 func (a *Authority) Listen(ctx context.Context, address string) (err error) {
 	a.address = address
-	if a.issuing.current() == nil {
+	if a.issuing.currentCA() == nil {
 		return nil
 	}
 	if a.enrolment, err = a.listenEnrol(ctx); err != nil {

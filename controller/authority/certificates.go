@@ -21,7 +21,7 @@ func (a *Authority) Trust(ctx context.Context, _ *controllerv1.TrustRequest) (*c
 	if err := a.recordCertificates(ctx); err != nil {
 		return nil, err
 	}
-	roots, err := a.roots()
+	roots, err := a.trustedRoots()
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (a *Authority) Trust(ctx context.Context, _ *controllerv1.TrustRequest) (*c
 		add(&resp.Authorities, authorityStatus(cert, "issuing"))
 	}
 
-	issued, err := a.issued(ctx)
+	issued, err := a.listAndPruneCertificates(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -140,9 +140,9 @@ func newIssued(roots []string, cert *x509.Certificate, id pki.Identity, how stri
 	}
 }
 
-// issued returns the recorded certificates, sorted by role and name and then newest first. It deletes the records
+// listAndPruneCertificates returns the recorded certificates, sorted by role and name and then newest first. It deletes the records
 // of certificates that can no longer be renewed.
-func (a *Authority) issued(ctx context.Context) ([]store.Certificate, error) {
+func (a *Authority) listAndPruneCertificates(ctx context.Context) ([]store.Certificate, error) {
 	all, err := a.store.Certificates.All(ctx)
 	if err != nil {
 		return nil, err
@@ -167,7 +167,7 @@ func (a *Authority) issued(ctx context.Context) ([]store.Certificate, error) {
 
 // notRevoked returns the recorded certificates that are not revoked.
 func (a *Authority) notRevoked(ctx context.Context) ([]store.Certificate, error) {
-	all, err := a.issued(ctx)
+	all, err := a.listAndPruneCertificates(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -14,9 +14,9 @@ import (
 // changed it meanwhile.
 const revocationAttempts = 8
 
-// revoke adds certificates to the revocation list, stores the list, and sends it to the agents. It returns the
+// revokeSerials adds certificates to the revocation list, stores the list, and sends it to the agents. It returns the
 // serial numbers that were new.
-func (a *Authority) revoke(ctx context.Context, serials ...string) ([]string, error) {
+func (a *Authority) revokeSerials(ctx context.Context, serials ...string) ([]string, error) {
 	more := make(map[string]time.Time, len(serials))
 	for _, s := range serials {
 		more[s] = a.now().UTC().Truncate(time.Second)
@@ -27,7 +27,7 @@ func (a *Authority) revoke(ctx context.Context, serials ...string) ([]string, er
 // updateCRL signs a list that also has the serial numbers in more, with their times of revocation. The new list
 // gets a number higher than above.
 func (a *Authority) updateCRL(ctx context.Context, more map[string]time.Time, above int64) ([]string, error) {
-	ca := a.issuing.current()
+	ca := a.issuing.currentCA()
 	if ca == nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this controller has no issuing CA, and cannot sign a list of revoked certificates")
 	}

@@ -76,13 +76,13 @@ func (a enrolService) Enrol(ctx context.Context, req *trustv1.EnrolRequest) (*tr
 		}
 	}
 
-	t, err := a.trust()
+	t, err := a.trustMessage()
 	if err != nil {
 		return nil, err
 	}
 	how := fmt.Sprintf("certificate %s for token %s, from %s", token.Serial, token.ID, rpc.PeerIP(ctx))
 	a.controller.Enrolled(token.Role+"@"+token.Name, "enrol", how)
-	return &trustv1.EnrolResponse{Certificate: token.Certificate, Trust: t, Addresses: token.Addresses, Seeds: a.seeds()}, nil
+	return &trustv1.EnrolResponse{Certificate: token.Certificate, Trust: t, Addresses: token.Addresses, Seeds: a.gossipSeeds()}, nil
 }
 
 // useToken issues a certificate for the token with this secret, and marks the token as used by the key. The same
@@ -126,7 +126,7 @@ func (a *Authority) useToken(ctx context.Context, secret []byte, key crypto.Publ
 			}
 		}
 
-		cert, given, err := a.sign(key, pki.Identity{Role: t.Role, Name: t.Name}, t.Addresses, "token "+t.ID)
+		cert, given, err := a.issueCertificate(key, pki.Identity{Role: t.Role, Name: t.Name}, t.Addresses, "token "+t.ID)
 		if err != nil {
 			return t, "", err
 		}
@@ -150,7 +150,7 @@ func keyHash(key crypto.PublicKey) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// seeds returns the gossip addresses for a new host, which is only this controller's.
-func (a *Authority) seeds() []string {
+// gossipSeeds returns the gossip addresses for a new host, which is only this controller's.
+func (a *Authority) gossipSeeds() []string {
 	return []string{net.JoinHostPort(a.cfg.Advertise, strconv.Itoa(a.cfg.GossipPort))}
 }

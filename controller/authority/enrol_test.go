@@ -54,9 +54,9 @@ func (s stranger) enrol(at string, text string, secret []byte) (*trustv1.EnrolRe
 	return fleettest.Enrol(s.t.Context(), at, s.key, text, secret)
 }
 
-func TestAnEmptyHostEnrolsWithOnePastedToken(t *testing.T) {
+func TestEmptyHostEnrolsWithOnePastedToken(t *testing.T) {
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	dir := t.TempDir()
 	token := c.token(t, &controllerv1.CreateTokenRequest{Name: "pve7", Addresses: []string{"192.0.2.7"}})
 	e := enrol.Request{
@@ -126,7 +126,7 @@ func TestEnrolRefusesBadTokensAndRequests(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
 	f.now = clk.now
-	c := f.up()
+	c := f.startController()
 	one := newStranger(t)
 	token := c.token(t, &controllerv1.CreateTokenRequest{Name: "pve7"})
 	if _, err := one.enrol(token.GetEnrol(), token.GetToken(), []byte("guessed")); !errors.Is(err, errdefs.ErrDenied) {
@@ -183,11 +183,11 @@ func TestEnrolRefusesBadTokensAndRequests(t *testing.T) {
 }
 
 // A token that somebody else's controller gets to see must stay secret.
-func TestATokenIsSentOnlyToAControllerOfItsRoot(t *testing.T) {
+func TestTokenIsSentOnlyToAControllerOfItsRoot(t *testing.T) {
 	f := newFleet(t, "pve1")
 	other := newFleet(t, "pve1")
-	ours := f.up()
-	theirs := other.up()
+	ours := f.startController()
+	theirs := other.startController()
 
 	token := ours.token(t, &controllerv1.CreateTokenRequest{Name: "pve7"})
 	_, err := newStranger(t).enrol(theirs.enrolAddress, token.GetToken(), nil)
@@ -200,9 +200,9 @@ func TestATokenIsSentOnlyToAControllerOfItsRoot(t *testing.T) {
 	}
 }
 
-func TestANameThatHasACertificateIsReplacedOnlyOnPurpose(t *testing.T) {
+func TestNameThatHasACertificateIsReplacedOnlyOnPurpose(t *testing.T) {
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	first := c.token(t, &controllerv1.CreateTokenRequest{Name: "pve7"})
 	second := c.token(t, &controllerv1.CreateTokenRequest{Name: "pve7"}) // made before the first was used
 	old := newStranger(t)
@@ -268,7 +268,7 @@ func TestANameThatHasACertificateIsReplacedOnlyOnPurpose(t *testing.T) {
 // somebody.
 func TestRevokedHostCannotReuseItsToken(t *testing.T) {
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	token := c.token(t, &controllerv1.CreateTokenRequest{Name: "pve7", Ttl: durationpb.New(time.Hour)})
 	host := newStranger(t)
 	if _, err := host.enrol(token.GetEnrol(), token.GetToken(), nil); err != nil {
@@ -296,9 +296,9 @@ func TestRevokedHostCannotReuseItsToken(t *testing.T) {
 	}
 }
 
-func TestTheStoreKeepsNoSecretOfAToken(t *testing.T) {
+func TestStoreKeepsNoSecretOfAToken(t *testing.T) {
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	token := must(pki.ParseToken(c.token(t, &controllerv1.CreateTokenRequest{Name: "pve7"}).GetToken()))
 	c.kill()
 
@@ -352,9 +352,9 @@ func TestLimiterRefusesTooFrequentCalls(t *testing.T) {
 	}
 }
 
-func TestATokenForAControllerIsForStoresThatAreShared(t *testing.T) {
+func TestControllerTokenNeedsSharedStore(t *testing.T) {
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	_, err := c.client.CreateToken(t.Context(), &controllerv1.CreateTokenRequest{Name: "c2", Role: pki.RoleController})
 	expect.Error(t, err, errdefs.ErrRefused, "etcd.endpoints")
 }
@@ -363,7 +363,7 @@ func TestOneOfTwoTokensForANameGivesACertificate(t *testing.T) {
 	clk := &clock{t: time.Now()}
 	f := newFleet(t, "pve1")
 	f.now = clk.now
-	c := f.up()
+	c := f.startController()
 	for i := range 8 {
 		clk.add(10 * time.Minute) // nobody asks too often
 		name := fmt.Sprintf("pve-new%d", i)
@@ -393,9 +393,9 @@ func TestOneOfTwoTokensForANameGivesACertificate(t *testing.T) {
 	}
 }
 
-func TestATokenIsForANameThatASpecCanHave(t *testing.T) {
+func TestTokenNameMustBeValidInASpec(t *testing.T) {
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	for _, name := range []string{"PVE4", "pve_4", "pve4.lan", "", "../pve4"} {
 		if _, err := c.client.CreateToken(t.Context(), &controllerv1.CreateTokenRequest{Name: name}); !errors.Is(err, errdefs.ErrInvalid) {
 			t.Errorf("CreateToken(%q) = %v, want invalid", name, err)

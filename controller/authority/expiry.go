@@ -19,7 +19,7 @@ const (
 
 // ExpiringCertificates returns the certificates that should have been renewed by now.
 func (a *Authority) ExpiringCertificates(ctx context.Context) ([]*controllerv1.CertificateStatus, error) {
-	roots, err := a.roots()
+	roots, err := a.trustedRoots()
 	if err != nil {
 		return nil, err
 	}
@@ -45,19 +45,19 @@ func (a *Authority) ExpiringCertificates(ctx context.Context) ([]*controllerv1.C
 		}
 	}
 
-	issued, err := a.issued(ctx)
+	issued, err := a.listAndPruneCertificates(ctx)
 	if err != nil {
 		return nil, err
 	}
-	for _, i := range overdue(issued, revoked.Has, now) {
+	for _, i := range overdueCertificates(issued, revoked.Has, now) {
 		list = append(list, certificateStatus(i, roots))
 	}
 	return list, nil
 }
 
-// overdue returns, for each subject, the certificate that expires last, if it should have been renewed by now.
+// overdueCertificates returns, for each subject, the certificate that expires last, if it should have been renewed by now.
 // issued must be sorted by role and name.
-func overdue(issued []store.Certificate, revoked func(serial string) bool, now time.Time) []store.Certificate {
+func overdueCertificates(issued []store.Certificate, revoked func(serial string) bool, now time.Time) []store.Certificate {
 	var last []store.Certificate
 	for _, i := range issued {
 		n := len(last)

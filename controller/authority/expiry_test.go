@@ -17,7 +17,7 @@ func TestWhichCertificatesShouldHaveBeenRenewed(t *testing.T) {
 		end := now.Add(left)
 		return store.Certificate{Role: role, Name: name, Serial: serial, NotBefore: end.Add(-life - time.Hour), NotAfter: end}
 	}
-	got := overdue([]store.Certificate{
+	got := overdueCertificates([]store.Certificate{
 		cert(pki.RoleAdmin, "day", "1", day, 5*time.Hour), cert(pki.RoleAdmin, "day-old", "2", day, 3*time.Hour),
 		cert(pki.RoleAdmin, "gone", "3", 365*day, -day), cert(pki.RoleAdmin, "month", "4", 365*day, 30*day), cert(pki.RoleAdmin, "soon", "5", 365*day, 13*day),
 		cert(pki.RoleAdmin, "twice", "6", 365*day, 13*day), cert(pki.RoleAdmin, "twice", "7", 365*day, 300*day),
@@ -40,7 +40,7 @@ func TestStatusTellsWhatEndsSoon(t *testing.T) {
 	f.twoLevels(clk)
 	still := &clock{t: clk.now()}
 	f.tune = func(a *Authority) { a.creds.Now = still.now } // else it may renew its own certificate before it is asked
-	c := f.up()
+	c := f.startController()
 
 	told := func() []string {
 		all, err := c.ExpiringCertificates(t.Context())

@@ -45,20 +45,20 @@ func (host) Observe(context.Context, *agentv1.ObserveRequest) (*agentv1.ObserveR
 func newFleet(t *testing.T, hosts ...string) *fleet {
 	t.Helper()
 	f := &fleet{Fleet: fleettest.New(t), agents: make(map[string]host), now: time.Now}
-	f.issuing(time.Hour)
+	f.replaceIssuingCA(time.Hour)
 	if err := gossip.WriteKeys(f.Path("gossip.keys"), [][]byte{gossip.NewKey()}); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range hosts {
 		f.agents[name] = host{f.NewAgent(name)}
-		f.start(name)
-		t.Cleanup(func() { f.stop(name) })
+		f.startAgent(name)
+		t.Cleanup(func() { f.stopAgent(name) })
 	}
 	return f
 }
 
-// issuing gives the controller another issuing CA.
-func (f *fleet) issuing(life time.Duration) *pki.CA {
+// replaceIssuingCA gives the controller another issuing CA.
+func (f *fleet) replaceIssuingCA(life time.Duration) *pki.CA {
 	f.T.Helper()
 	ca := must(f.CA.NewIssuing("controller-1", life, f.now()))
 	if err := ca.Write(f.Path("issuing-ca.pem"), f.Path("issuing-ca.key")); err != nil {
@@ -67,13 +67,13 @@ func (f *fleet) issuing(life time.Duration) *pki.CA {
 	return ca
 }
 
-func (f *fleet) start(name string) {
+func (f *fleet) startAgent(name string) {
 	f.agents[name].Start(f.agents[name], agentv1.AgentService_Observe_FullMethodName)
 }
-func (f *fleet) stop(name string) { f.agents[name].Stop() }
+func (f *fleet) stopAgent(name string) { f.agents[name].Stop() }
 
-// within waits until all named agents have the list with that number, and fails after 5 s.
-func (f *fleet) within(number int64, names ...string) {
+// waitForRevocationList waits until all named agents have the list with that number, and fails after 5 s.
+func (f *fleet) waitForRevocationList(number int64, names ...string) {
 	f.T.Helper()
 	for _, name := range names {
 		f.AwaitRevocations(number, f.agents[name].Agent)
@@ -106,8 +106,8 @@ type running struct {
 	client, viewer controllerv1.ControllerServiceClient
 }
 
-// up starts the controller; it is ended by the test's end, or by kill.
-func (f *fleet) up() *running {
+// startController starts the controller; it is ended by the test's end, or by kill.
+func (f *fleet) startController() *running {
 	f.T.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &running{end: cancel, done: make(chan error, 1)}

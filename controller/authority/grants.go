@@ -22,7 +22,7 @@ func (a *Authority) endGrants(ctx context.Context, admin string, resp *controlle
 
 // endGrantsOfSerial calls endGrants if a revoked certificate was an admin's last valid one. Grants record only their subject.
 func (a *Authority) endGrantsOfSerial(ctx context.Context, serial string, resp *controllerv1.RevokeCertificateResponse) error {
-	issued, err := a.issued(ctx)
+	issued, err := a.listAndPruneCertificates(ctx)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (a *Authority) endSessionsBy(ctx context.Context, admin string) (ended []*c
 
 // endTokensBy also returns the used tokens. Their hosts stay, because the fleet may depend on them.
 func (a *Authority) endTokensBy(ctx context.Context, admin string) (listed []*controllerv1.TokenStatus, err error) {
-	all, err := a.tokens(ctx)
+	all, err := a.listAndPruneTokens(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -86,8 +86,8 @@ func (a *Authority) endTokensBy(ctx context.Context, admin string) (listed []*co
 	return listed, nil
 }
 
-// endedGrants reports whether a revocation has ended a session or a token.
-func endedGrants(resp *controllerv1.RevokeCertificateResponse) bool {
+// hasRevokedSessionOrToken reports whether a revocation has ended a session or a token.
+func hasRevokedSessionOrToken(resp *controllerv1.RevokeCertificateResponse) bool {
 	unused := func(t *controllerv1.TokenStatus) bool { return t.GetUsed() == nil }
 	return len(resp.GetSessions()) > 0 || slices.ContainsFunc(resp.GetTokens(), unused)
 }

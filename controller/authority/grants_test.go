@@ -31,7 +31,7 @@ func (r *running) grantAs(t *testing.T, name string, serials ...string) {
 
 func TestRevokingAnAdminEndsWhatItHasGranted(t *testing.T) {
 	t.Parallel()
-	c := newFleet(t).up()
+	c := newFleet(t).startController()
 	c.grantAs(t, "anna", "a1", "a2")
 	c.grantAs(t, "bert", "b1", "b2")
 	c.grantAs(t, "gone") // as if an earlier release had revoked it

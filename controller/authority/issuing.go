@@ -30,14 +30,14 @@ type issuing struct {
 	roots []*x509.Certificate
 }
 
-// current returns the CA that signs now, or nil.
-func (i *issuing) current() *pki.CA {
-	ca, _ := i.signing()
+// currentCA returns the CA that signs now, or nil.
+func (i *issuing) currentCA() *pki.CA {
+	ca, _ := i.signingCAAndRoots()
 	return ca
 }
 
-// signing returns the CA that signs now, and the roots to which it chains.
-func (i *issuing) signing() (*pki.CA, []*x509.Certificate) {
+// signingCAAndRoots returns the CA that signs now, and the roots to which it chains.
+func (i *issuing) signingCAAndRoots() (*pki.CA, []*x509.Certificate) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.use, i.roots
@@ -88,7 +88,7 @@ func (a *Authority) setIssuing(ca *pki.CA) error {
 		return nil
 	}
 
-	roots, err := a.roots()
+	roots, err := a.trustedRoots()
 	if err != nil {
 		return err
 	}
@@ -105,8 +105,8 @@ func (a *Authority) setIssuing(ca *pki.CA) error {
 	return nil
 }
 
-// sign issues a certificate. It returns the PEM and the record for the store.
-func (a *Authority) sign(key crypto.PublicKey, id pki.Identity, addresses []string, how string) ([]byte, store.Certificate, error) {
+// issueCertificate issues a certificate. It returns the PEM and the record for the store.
+func (a *Authority) issueCertificate(key crypto.PublicKey, id pki.Identity, addresses []string, how string) ([]byte, store.Certificate, error) {
 	var ips []netip.Addr
 	for _, address := range addresses {
 		ip, err := netip.ParseAddr(address)
@@ -116,7 +116,7 @@ func (a *Authority) sign(key crypto.PublicKey, id pki.Identity, addresses []stri
 		ips = append(ips, ip)
 	}
 
-	ca, roots := a.issuing.signing()
+	ca, roots := a.issuing.signingCAAndRoots()
 	cert, err := ca.Sign(key, id, ips, a.cfg.CertificateLife, a.now())
 	if err != nil {
 		return nil, store.Certificate{}, err
@@ -153,7 +153,7 @@ func (a *Authority) adoptCrossCertificate(ctx context.Context, lastOffer *x509.C
 		return nil // it came with a backup, and is for the earlier controller of this name
 	}
 
-	roots, err := a.roots()
+	roots, err := a.trustedRoots()
 	if err != nil {
 		return err
 	}
@@ -211,7 +211,7 @@ func (a *Authority) publishIssuing(ctx context.Context, offer string) error {
 
 // allIssuingCAs returns the certificates of the issuing CAs of all controllers, ours first.
 func (a *Authority) allIssuingCAs(ctx context.Context) ([]*x509.Certificate, error) {
-	return a.issuingCAs(ctx, a.issuing.current())
+	return a.issuingCAs(ctx, a.issuing.currentCA())
 }
 
 // issuingCAs returns the certificates of our issuing CA, and those of the other controllers'.
@@ -225,7 +225,7 @@ func (a *Authority) issuingCAs(ctx context.Context, own *pki.CA) ([]*x509.Certif
 	if err != nil {
 		return nil, err
 	}
-	roots, err := a.roots()
+	roots, err := a.trustedRoots()
 	if err != nil {
 		return nil, err
 	}

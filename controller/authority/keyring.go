@@ -102,7 +102,7 @@ func (a *Authority) RotateGossip(ctx context.Context, _ *controllerv1.RotateGoss
 		if err := a.syncKeyring(ctx); err != nil {
 			return nil, err
 		}
-		if late, err = a.pusher.await(ctx, agentsTimeout); err != nil {
+		if late, err = a.pusher.waitForAgents(ctx, agentsTimeout); err != nil {
 			return nil, err
 		}
 	}

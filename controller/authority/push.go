@@ -87,10 +87,10 @@ func (p *pusher) run(ctx context.Context) error {
 			}
 		case <-timer.C:
 		case e := <-ended:
-			p.ended(e, time.Now())
+			p.recordPushResult(e, time.Now())
 		}
 
-		t, err := p.a.trust()
+		t, err := p.a.trustMessage()
 		if err != nil {
 			p.a.log.Warn("trusted roots cannot be sent", "error", err)
 			timer.Reset(lastRetry)
@@ -104,11 +104,11 @@ func (p *pusher) run(ctx context.Context) error {
 		for host, agent := range p.a.controller.Agents() {
 			key := agentInstance(agent) + " " + version
 			// Skip an agent without an address: a client for "" would replace its working connection.
-			if agent.Address == "" || !p.begin(host, key, time.Now()) {
+			if agent.Address == "" || !p.markSendingIfDue(host, key, time.Now()) {
 				continue
 			}
 			go func() {
-				e := pushResult{host: host, key: key, version: version, err: p.send(ctx, host, agent.Address, t)}
+				e := pushResult{host: host, key: key, version: version, err: p.sendTrust(ctx, host, agent.Address, t)}
 				select {
 				case ended <- e:
 				case <-ctx.Done():
@@ -131,8 +131,8 @@ func agentInstance(p gossip.Peer) string {
 	return p.Address + " " + strconv.FormatInt(p.Started.UnixNano(), 36) + " " + strconv.FormatBool(p.Alive)
 }
 
-// begin reports whether the trust is due for an agent, and if so marks it as being sent.
-func (p *pusher) begin(host, key string, now time.Time) bool {
+// markSendingIfDue reports whether the trust is due for an agent, and if so marks it as being sent.
+func (p *pusher) markSendingIfDue(host, key string, now time.Time) bool {
 	h := p.hosts[host]
 	if h == nil {
 		h = new(delivery)
@@ -148,7 +148,7 @@ func (p *pusher) begin(host, key string, now time.Time) bool {
 	return true
 }
 
-func (p *pusher) ended(e pushResult, now time.Time) {
+func (p *pusher) recordPushResult(e pushResult, now time.Time) {
 	h := p.hosts[e.host]
 	h.sending = false
 	if h.key != e.key {
@@ -157,20 +157,20 @@ func (p *pusher) ended(e pushResult, now time.Time) {
 
 	if e.err == nil {
 		h.done = true
-		p.note(e.host, e.version)
+		p.recordAgentVersion(e.host, e.version)
 		return
 	}
 
 	if errors.Is(e.err, errdefs.ErrDenied) {
-		p.note(e.host, "")
+		p.recordAgentVersion(e.host, "")
 	}
 	p.a.log.Debug("trusted roots not sent to the agent", "host", e.host, "error", e.err)
 	h.next = now.Add(h.wait)
 	h.wait = min(2*h.wait, lastRetry)
 }
 
-// note records the version that an agent has, for await.
-func (p *pusher) note(host, version string) {
+// recordAgentVersion records the version that an agent has, for await.
+func (p *pusher) recordAgentVersion(host, version string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.have[host] = version
@@ -189,11 +189,11 @@ func (p *pusher) nextDue(now time.Time) time.Duration {
 	return max(least, 0)
 }
 
-// await waits until all agents that are alive have the present trust, and returns those that
+// waitForAgents waits until all agents that are alive have the present trust, and returns those that
 // are late. It does not wait for revoked agents, which stay in the gossip until its key
 // changes.
-func (p *pusher) await(ctx context.Context, limit time.Duration) (late []string, err error) {
-	t, err := p.a.trust()
+func (p *pusher) waitForAgents(ctx context.Context, limit time.Duration) (late []string, err error) {
+	t, err := p.a.trustMessage()
 	if err != nil {
 		return nil, err
 	}
@@ -231,8 +231,8 @@ func (p *pusher) await(ctx context.Context, limit time.Duration) (late []string,
 	}
 }
 
-// send sends the trust to one agent, and adopts the agent's revocation list if it is newer.
-func (p *pusher) send(ctx context.Context, host, address string, t *trustv1.Trust) error {
+// sendTrust sends the trust to one agent, and adopts the agent's revocation list if it is newer.
+func (p *pusher) sendTrust(ctx context.Context, host, address string, t *trustv1.Trust) error {
 	ctx, cancel := context.WithTimeout(ctx, pushTimeout)
 	defer cancel()
 	client, err := p.a.controller.Client(host, address)

@@ -37,7 +37,7 @@ func (a enrolService) Renew(ctx context.Context, _ *trustv1.RenewRequest) (*trus
 	if err := a.syncTrust(ctx); err != nil {
 		return nil, err
 	}
-	cert, given, err := a.sign(old.PublicKey, id, addressesOf(old), "renewal of "+pki.Serial(old))
+	cert, given, err := a.issueCertificate(old.PublicKey, id, addressesOf(old), "renewal of "+pki.Serial(old))
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func (a enrolService) Renew(ctx context.Context, _ *trustv1.RenewRequest) (*trus
 		return nil, err
 	}
 
-	t, err := a.trust()
+	t, err := a.trustMessage()
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func (a *Authority) renewOwnWithRoots(ctx context.Context, bundle []byte) error 
 	}
 
 	leaf := a.creds.Leaf()
-	cert, given, err := a.sign(a.creds.PublicKey(), a.creds.Identity(), addressesOf(leaf), "renewal of "+pki.Serial(leaf))
+	cert, given, err := a.issueCertificate(a.creds.PublicKey(), a.creds.Identity(), addressesOf(leaf), "renewal of "+pki.Serial(leaf))
 	if err != nil {
 		return err
 	}
@@ -99,11 +99,11 @@ func addressesOf(cert *x509.Certificate) []string {
 // That controller may be removed some day, and its issuing CA revoked.
 func (a *Authority) useOwnIssuingCA(ctx context.Context) error {
 	leaf := a.creds.Leaf()
-	ca := a.issuing.current()
+	ca := a.issuing.currentCA()
 	if ca == nil || leaf.CheckSignatureFrom(ca.Certificate()) == nil {
 		return nil
 	}
-	roots, err := a.roots()
+	roots, err := a.trustedRoots()
 	if err != nil || issuerOf(leaf, roots) >= 0 {
 		return err
 	}

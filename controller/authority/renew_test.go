@@ -19,8 +19,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// aged gives a name of the fleet a certificate that ends when it is said.
-func (f *fleet) aged(role, name string, now time.Time, life time.Duration) *rpc.Credentials {
+// credentialsExpiringAt gives a name of the fleet a certificate that ends when it is said.
+func (f *fleet) credentialsExpiringAt(role, name string, now time.Time, life time.Duration) *rpc.Credentials {
 	f.T.Helper()
 	pair := must(must(f.CA.NewIssuing("c9", 3*365*24*time.Hour, now)).Issue(pki.Identity{Role: role, Name: name}, life, now))
 	if err := pair.Write(filepath.Join(f.Dir, name+".pem"), filepath.Join(f.Dir, name+".key")); err != nil {
@@ -38,9 +38,9 @@ func renew(t *testing.T, at string, creds *rpc.Credentials) (*trustv1.RenewRespo
 	return trustv1.NewEnrolServiceClient(conn).Renew(ctx, &trustv1.RenewRequest{})
 }
 
-func TestAnExpiredCertificateIsRenewedForAYearAndForThatCallOnly(t *testing.T) {
+func TestExpiredCertificateIsRenewedForAYearAndForThatCallOnly(t *testing.T) {
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	now := time.Now()
 	const day = 24 * time.Hour
 
@@ -57,7 +57,7 @@ func TestAnExpiredCertificateIsRenewedForAYearAndForThatCallOnly(t *testing.T) {
 		{name: "of a viewer", role: pki.RoleViewer, issued: time.Minute, life: time.Hour, kind: errdefs.ErrDenied},
 	} {
 		t.Run(r.name, func(t *testing.T) {
-			creds := f.aged(r.role, "pve8", now.Add(-r.issued), r.life)
+			creds := f.credentialsExpiringAt(r.role, "pve8", now.Add(-r.issued), r.life)
 			resp, err := renew(t, c.enrolAddress, creds)
 			if errdefs.KindOf(err) != r.kind {
 				t.Fatalf("Renew = %v, want kind %q", err, r.kind)
@@ -97,10 +97,10 @@ func TestAnExpiredCertificateIsRenewedForAYearAndForThatCallOnly(t *testing.T) {
 	}
 }
 
-func TestARevokedCertificateIsNotRenewed(t *testing.T) {
+func TestRevokedCertificateIsNotRenewed(t *testing.T) {
 	f := newFleet(t, "pve1")
-	c := f.up()
-	creds := f.aged(pki.RoleAgent, "pve8", time.Now(), time.Hour)
+	c := f.startController()
+	creds := f.credentialsExpiringAt(pki.RoleAgent, "pve8", time.Now(), time.Hour)
 	resp, err := renew(t, c.enrolAddress, creds)
 	if err != nil {
 		t.Fatal(err)
@@ -131,11 +131,11 @@ func TestARevokedCertificateIsNotRenewed(t *testing.T) {
 	}
 }
 
-func TestACertificateOfStrangersIsNotRenewed(t *testing.T) {
+func TestForeignCertificateIsNotRenewed(t *testing.T) {
 	f := newFleet(t, "pve1")
 	other := newFleet(t, "pve1")
-	c := f.up()
-	other.aged(pki.RoleAgent, "pve8", time.Now(), time.Hour)
+	c := f.startController()
+	other.credentialsExpiringAt(pki.RoleAgent, "pve8", time.Now(), time.Hour)
 	// It knows our root, and has a certificate of another of the same fleet's name.
 	creds := must(rpc.LoadTLS(filepath.Join(f.Dir, "ca.pem"), filepath.Join(other.Dir, "pve8.pem"), filepath.Join(other.Dir, "pve8.key")))
 	if _, err := renew(t, c.enrolAddress, creds); !errors.Is(err, errdefs.ErrDenied) {
@@ -145,16 +145,16 @@ func TestACertificateOfStrangersIsNotRenewed(t *testing.T) {
 
 // A certificate with 6 s of life, by a clock that only moves when all callers have
 // made a call since it moved last.
-func TestACertificateIsRenewedTwentyTimesUnderFourCallersWithoutAFailure(t *testing.T) {
+func TestCertificateIsRenewedTwentyTimesUnderFourCallersWithoutAFailure(t *testing.T) {
 	const life, renewals, callers = 6 * time.Second, 20, 4
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
 	f.now = clk.now
 	f.tune = func(a *Authority) { a.cfg.CertificateLife = 24 * time.Hour } // its own does not change
-	c := f.up()
+	c := f.startController()
 	c.cfg.CertificateLife = life
 
-	server := f.aged(pki.RoleAgent, "pve8", clk.now(), life)
+	server := f.credentialsExpiringAt(pki.RoleAgent, "pve8", clk.now(), life)
 	server.Now = clk.now
 	ctx, cancel := context.WithCancel(context.Background())
 	s := must(rpc.Listen(ctx, rpc.ServerConfig{

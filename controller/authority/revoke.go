@@ -36,7 +36,7 @@ func (a *Authority) revokeAllBut(ctx context.Context, role, name, but string) ([
 			return all, nil
 		}
 
-		added, err := a.revoke(ctx, serials...)
+		added, err := a.revokeSerials(ctx, serials...)
 		if err != nil {
 			return nil, err
 		}
@@ -53,7 +53,7 @@ func (a *Authority) revokeSerial(ctx context.Context, typed string, resp *contro
 	if err := a.checkRevocable(serial); err != nil {
 		return err
 	}
-	if resp.Serials, err = a.revoke(ctx, serial); err != nil {
+	if resp.Serials, err = a.revokeSerials(ctx, serial); err != nil {
 		return err
 	}
 	return a.endGrantsOfSerial(ctx, serial, resp)
@@ -68,7 +68,7 @@ func (a *Authority) revokeAdmin(ctx context.Context, admin string, resp *control
 	if err := a.endGrants(ctx, admin, resp); err != nil {
 		return remediation.Errorf("%s is revoked, but some of their sessions and tokens are still valid: %w; %v", admin, err, remediation.Revoke.To("to revoke them", admin))
 	}
-	if endedGrants(resp) {
+	if hasRevokedSessionOrToken(resp) {
 		return nil
 	}
 	return err
@@ -146,7 +146,7 @@ func (a *Authority) resolveSerial(ctx context.Context, typed string) (string, er
 
 // subjectsBySerial returns the subjects of all known certificates, issuing CAs and roots.
 func (a *Authority) subjectsBySerial(ctx context.Context) (map[string]string, error) {
-	issued, err := a.issued(ctx)
+	issued, err := a.listAndPruneCertificates(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func (a *Authority) subjectsBySerial(ctx context.Context) (map[string]string, er
 	if err != nil {
 		return nil, err
 	}
-	roots, err := a.roots()
+	roots, err := a.trustedRoots()
 	if err != nil {
 		return nil, err
 	}
@@ -171,7 +171,7 @@ func (a *Authority) subjectsBySerial(ctx context.Context) (map[string]string, er
 
 // deleteUnusedTokens deletes the tokens for a name that nobody has used yet.
 func (a *Authority) deleteUnusedTokens(ctx context.Context, role, name string) error {
-	all, err := a.tokens(ctx)
+	all, err := a.listAndPruneTokens(ctx)
 	if err != nil {
 		return err
 	}
@@ -218,7 +218,7 @@ func (a *Authority) revokeIssuingCA(ctx context.Context, name string) (serials [
 	}
 
 	// This also revokes the CA's certificates from other roots, which have the same serial number.
-	serials, err = a.revoke(ctx, pki.Serial(cas[i]))
+	serials, err = a.revokeSerials(ctx, pki.Serial(cas[i]))
 	return serials, "", err
 }
 
@@ -282,7 +282,7 @@ func (a *Authority) RevokeCertificate(ctx context.Context, req *controllerv1.Rev
 // checkRevocable refuses to revoke a root, or our own certificate or issuing CA. No peer accepts a CRL that a
 // revoked CA signed, nor any later CRL.
 func (a *Authority) checkRevocable(serial string) error {
-	roots, err := a.roots()
+	roots, err := a.trustedRoots()
 	if err != nil {
 		return err
 	}
@@ -293,7 +293,7 @@ func (a *Authority) checkRevocable(serial string) error {
 		}
 	}
 
-	ca := a.issuing.current()
+	ca := a.issuing.currentCA()
 	ownCertificate := pki.Serial(a.creds.Leaf()) == serial
 	ownCA := ca != nil && pki.Serial(ca.Certificate()) == serial
 	if !ownCertificate && !ownCA {
@@ -316,6 +316,6 @@ func (a *Authority) RevokeOtherControllers(ctx context.Context) error {
 			serials = append(serials, cert.Serial)
 		}
 	}
-	_, err = a.revoke(ctx, serials...)
+	_, err = a.revokeSerials(ctx, serials...)
 	return err
 }

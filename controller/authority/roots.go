@@ -18,8 +18,8 @@ const (
 	proofPurpose = "introduction of a root"
 )
 
-// roots returns the trusted roots, the latest last.
-func (a *Authority) roots() ([]*x509.Certificate, error) {
+// trustedRoots returns the trusted roots, the latest last.
+func (a *Authority) trustedRoots() ([]*x509.Certificate, error) {
 	bundle, err := a.creds.Roots()
 	if err != nil {
 		return nil, err

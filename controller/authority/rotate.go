@@ -34,7 +34,7 @@ const (
 // OfferRoot publishes a new root to all controllers, and returns their issuing CAs for the
 // new root to sign.
 func (a *Authority) OfferRoot(ctx context.Context, req *controllerv1.OfferRootRequest) (*controllerv1.OfferRootResponse, error) {
-	if a.issuing.current() == nil {
+	if a.issuing.currentCA() == nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this controller has no issuing CA, so its root cannot be replaced")
 	}
 	given, err := pki.ParseRoots(req.GetRoot(), a.fleet)
@@ -89,7 +89,7 @@ func (a *Authority) OfferRoot(ctx context.Context, req *controllerv1.OfferRootRe
 
 // checkEndorsed returns an error unless a trusted root endorses the new root, or newRootFile holds it.
 func (a *Authority) checkEndorsed(root *x509.Certificate, voucher []byte) error {
-	roots, err := a.roots()
+	roots, err := a.trustedRoots()
 	if err != nil {
 		return err
 	}
@@ -214,7 +214,7 @@ func (a *Authority) AddRoot(ctx context.Context, req *controllerv1.AddRootReques
 	if err := a.reissueCRL(ctx); err != nil {
 		return nil, err
 	}
-	if _, err := a.pusher.await(ctx, agentsTimeout); err != nil {
+	if _, err := a.pusher.waitForAgents(ctx, agentsTimeout); err != nil {
 		return nil, err
 	}
 
@@ -285,7 +285,7 @@ func (a *Authority) DropRoots(ctx context.Context, req *controllerv1.DropRootsRe
 	if err := a.recordCertificates(ctx); err != nil {
 		return nil, err
 	}
-	roots, err := a.roots()
+	roots, err := a.trustedRoots()
 	if err != nil {
 		return nil, err
 	}
@@ -318,7 +318,7 @@ func (a *Authority) DropRoots(ctx context.Context, req *controllerv1.DropRootsRe
 		}
 	}
 
-	if roots, err = a.roots(); err != nil {
+	if roots, err = a.trustedRoots(); err != nil {
 		return nil, err
 	}
 	resp.Dropped = len(roots) == 1
@@ -345,7 +345,7 @@ func (a *Authority) dropRoots(ctx context.Context, but *x509.Certificate) error 
 	if err != nil {
 		return err
 	}
-	_, err = a.pusher.await(ctx, agentsTimeout)
+	_, err = a.pusher.waitForAgents(ctx, agentsTimeout)
 	return err
 }
 

@@ -30,16 +30,16 @@ import (
 // the issuing CA, which lies in files, as in a fleet that init made.
 func (f *fleet) twoLevels(clk *clock) {
 	f.now = clk.now
-	issuing := f.issuing(3 * 365 * 24 * time.Hour)
+	issuing := f.replaceIssuingCA(3 * 365 * 24 * time.Hour)
 	own := func(role, name string) {
 		f.Issue(issuing, role, name, clk.now(), time.Hour)
 		f.Write(name+".roots", f.CA.Cert())
 	}
 	own(pki.RoleController, "controller-1")
 	for name := range f.agents {
-		f.stop(name)
+		f.stopAgent(name)
 		own(pki.RoleAgent, name)
-		f.start(name)
+		f.startAgent(name)
 	}
 	for _, name := range []string{"admin-1", "viewer-1"} {
 		f.Write(name+".roots", f.CA.Cert())
@@ -53,35 +53,35 @@ type admin struct {
 	key  []byte // for the proofs
 }
 
-func (f *fleet) rotating(clk *clock) admin {
+func (f *fleet) newRotatingAdmin(clk *clock) admin {
 	old := f.CA.Certificate()
 	return admin{f, must(pki.NextCA(old, 10*365*24*time.Hour, clk.now())), f.Key().Derive(proofPurpose)}
 }
 
 func (a admin) hash() string { return pki.RootHash(a.next.Certificate()) }
 
-func (a admin) offer(c controllerv1.ControllerServiceClient) (*controllerv1.OfferRootResponse, error) {
+func (a admin) offerRoot(c controllerv1.ControllerServiceClient) (*controllerv1.OfferRootResponse, error) {
 	root := a.next.Certificate()
 	return c.OfferRoot(a.f.T.Context(), &controllerv1.OfferRootRequest{
 		Root: a.next.Cert(), Voucher: must(a.f.CA.Endorse(root)), Proof: pki.OfferProof(a.key, root),
 	})
 }
 
-// give is the new root's certificate for an issuing CA that was offered.
-func (a admin) give(issuing *controllerv1.IssuingCertificate, clk *clock) []byte {
+// certifyIssuingCA is the new root's certificate for an issuing CA that was offered.
+func (a admin) certifyIssuingCA(issuing *controllerv1.IssuingCertificate, clk *clock) []byte {
 	cert := must(a.next.CrossSign(must(parseCertificate(issuing.GetCertificate())), 365*24*time.Hour, clk.now()))
 	return pki.EncodeCertificates([]*x509.Certificate{cert})
 }
 
-func (a admin) add(c controllerv1.ControllerServiceClient, offered *controllerv1.OfferRootResponse, clk *clock) (*controllerv1.AddRootResponse, error) {
+func (a admin) addRoot(c controllerv1.ControllerServiceClient, offered *controllerv1.OfferRootResponse, clk *clock) (*controllerv1.AddRootResponse, error) {
 	req := &controllerv1.AddRootRequest{Sha256: a.hash()}
 	for _, i := range offered.GetIssuing() {
-		req.Issuing = append(req.Issuing, &controllerv1.IssuingCertificate{Controller: i.GetController(), Certificate: a.give(i, clk)})
+		req.Issuing = append(req.Issuing, &controllerv1.IssuingCertificate{Controller: i.GetController(), Certificate: a.certifyIssuingCA(i, clk)})
 	}
 	return c.AddRoot(a.f.T.Context(), req)
 }
 
-func states(all []*controllerv1.TrustHolder) map[string]string {
+func trustStatesByHolder(all []*controllerv1.TrustHolder) map[string]string {
 	m := make(map[string]string)
 	for _, h := range all {
 		m[h.GetHolder()] = strings.ToLower(strings.TrimPrefix(h.GetState().String(), "TRUST_STATE_"))
@@ -95,15 +95,15 @@ func (f *fleet) person(ca *pki.CA, role, name string, roots []byte, now time.Tim
 	f.Write(name+".roots", roots)
 }
 
-func TestARootGivesWayToAnotherAndNobodyIsLost(t *testing.T) {
+func TestRootRotationLosesNobody(t *testing.T) {
 	f := newFleet(t, "pve1", "pve2", "pve3")
 	clk := &clock{t: time.Now()}
 	f.twoLevels(clk)
-	c := f.up()
+	c := f.startController()
 	c.revokeNow(t, unknown)
-	f.within(1, "pve1", "pve2", "pve3")
+	f.waitForRevocationList(1, "pve1", "pve2", "pve3")
 
-	f.stop("pve3")
+	f.stopAgent("pve3")
 	lost := f.Creds("pve3")
 	if _, err := c.viewer.Version(t.Context(), &controllerv1.VersionRequest{}); err != nil {
 		t.Fatal(err)
@@ -111,24 +111,24 @@ func TestARootGivesWayToAnotherAndNobodyIsLost(t *testing.T) {
 	for !strings.Contains(must(c.client.Trust(t.Context(), &controllerv1.TrustRequest{})).String(), `"viewer-1"`) {
 	}
 
-	a := f.rotating(clk)
-	offered, err := a.offer(c.client)
+	a := f.newRotatingAdmin(clk)
+	offered, err := a.offerRoot(c.client)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(offered.GetProof(), pki.IssuingProof(a.key, a.next.Certificate(), map[string][]byte{"controller-1": offered.GetIssuing()[0].GetCertificate()})) {
 		t.Error("the controllers' CAs are not vouched for")
 	}
-	if n := len(must(c.roots())); n != 1 {
+	if n := len(must(c.trustedRoots())); n != 1 {
 		t.Errorf("%d roots before one was added", n)
 	}
 
 	for range 2 { // again, the answer being lost
-		added, err := a.add(c.client, offered, clk)
+		added, err := a.addRoot(c.client, offered, clk)
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := states(added.GetHolders())
+		got := trustStatesByHolder(added.GetHolders())
 		want := map[string]string{"controller@controller-1": "renewed", "agent@pve1": "renewed", "agent@pve2": "renewed", "agent@pve3": "off", "admin@admin-1": "person", "viewer@viewer-1": "person"}
 		for who, state := range want {
 			if got[who] != state {
@@ -156,18 +156,18 @@ func TestARootGivesWayToAnotherAndNobodyIsLost(t *testing.T) {
 	if dropped.GetDropped() {
 		t.Fatal("with a viewer left: dropped.Dropped = true, want false")
 	}
-	if got := states(dropped.GetHolders())["admin@admin-1"]; got != "renewed" {
+	if got := trustStatesByHolder(dropped.GetHolders())["admin@admin-1"]; got != "renewed" {
 		t.Fatalf("with a viewer left: states(dropped.Holders)[admin@admin-1] = %q, want renewed", got)
 	}
 
 	dropped, err = me.DropRoots(t.Context(), &controllerv1.DropRootsRequest{Sha256: a.hash(), Force: true})
 	if err != nil {
-		t.Fatalf("me.DropRoots: %v\n%v", err, states(dropped.GetHolders()))
+		t.Fatalf("me.DropRoots: %v\n%v", err, trustStatesByHolder(dropped.GetHolders()))
 	}
 	if !dropped.GetDropped() {
-		t.Fatalf("dropped.Dropped = false, want true\n%v", states(dropped.GetHolders()))
+		t.Fatalf("dropped.Dropped = false, want true\n%v", trustStatesByHolder(dropped.GetHolders()))
 	}
-	if err := errors.Join(f.reach(c, "pve1"), f.reach(c, "pve2")); err != nil {
+	if err := errors.Join(f.observeAgent(c, "pve1"), f.observeAgent(c, "pve2")); err != nil {
 		t.Error(err)
 	}
 	if _, err := c.dial("viewer-1", f).Version(t.Context(), &controllerv1.VersionRequest{}); !errors.Is(err, errdefs.ErrDenied) {
@@ -204,7 +204,7 @@ func TestARootGivesWayToAnotherAndNobodyIsLost(t *testing.T) {
 	}
 }
 
-func (f *fleet) reach(c *running, host string) error {
+func (f *fleet) observeAgent(c *running, host string) error {
 	client, err := c.controller.Client(host, f.agents[host].Address())
 	if err != nil {
 		return err
@@ -213,18 +213,18 @@ func (f *fleet) reach(c *running, host string) error {
 	return err
 }
 
-func TestARotationGoesOnWhereverTheControllerWasKilled(t *testing.T) {
+func TestRotationResumesWhereverTheControllerWasKilled(t *testing.T) {
 	f := newFleet(t, "pve1", "pve2")
 	clk := &clock{t: time.Now()}
 	f.twoLevels(clk)
-	a := f.rotating(clk)
-	c := f.up()
-	again := func() { c.kill(); c = f.up() }
-	offered := must(a.offer(c.client))
+	a := f.newRotatingAdmin(clk)
+	c := f.startController()
+	again := func() { c.kill(); c = f.startController() }
+	offered := must(a.offerRoot(c.client))
 	again()
 
 	// The certificate of the issuing CA is given, and nothing more.
-	if err := c.store.Trust.PutNewIssuingCert(t.Context(), "controller-1", a.give(offered.GetIssuing()[0], clk)); err != nil {
+	if err := c.store.Trust.PutNewIssuingCert(t.Context(), "controller-1", a.certifyIssuingCA(offered.GetIssuing()[0], clk)); err != nil {
 		t.Fatal(err)
 	}
 	again()
@@ -233,7 +233,7 @@ func TestARotationGoesOnWhereverTheControllerWasKilled(t *testing.T) {
 	}
 
 	// It has another certificate by the next time.
-	if _, err := a.add(c.client, must(a.offer(c.client)), clk); err != nil {
+	if _, err := a.addRoot(c.client, must(a.offerRoot(c.client)), clk); err != nil {
 		t.Fatal(err)
 	}
 	f.person(a.next, pki.RoleAdmin, "admin-1", must(c.creds.Roots()), clk.now())
@@ -241,7 +241,7 @@ func TestARotationGoesOnWhereverTheControllerWasKilled(t *testing.T) {
 	if !c.creds.ChainsToAllRoots() {
 		t.Error("the controller's certificate does not chain to both roots")
 	}
-	if got := must(c.roots()); len(got) != 2 {
+	if got := must(c.trustedRoots()); len(got) != 2 {
 		t.Errorf("roots = %v, want 2 of them", got)
 	}
 
@@ -256,7 +256,7 @@ func TestARotationGoesOnWhereverTheControllerWasKilled(t *testing.T) {
 		f.person(a.next, pki.RoleAdmin, "admin-1", a.next.Cert(), clk.now())
 		again()
 	}
-	if err := errors.Join(f.reach(c, "pve1"), f.reach(c, "pve2")); err != nil {
+	if err := errors.Join(f.observeAgent(c, "pve1"), f.observeAgent(c, "pve2")); err != nil {
 		t.Error(err)
 	}
 
@@ -265,8 +265,8 @@ func TestARotationGoesOnWhereverTheControllerWasKilled(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(f.Dir, "state", "store")); err != nil {
 		t.Fatal(err)
 	}
-	c = f.up()
-	if roots := must(c.roots()); len(roots) != 1 || !roots[0].Equal(a.next.Certificate()) {
+	c = f.startController()
+	if roots := must(c.trustedRoots()); len(roots) != 1 || !roots[0].Equal(a.next.Certificate()) {
 		t.Errorf("got %d roots, want only the new one", len(roots))
 	}
 
@@ -276,22 +276,22 @@ func TestARotationGoesOnWhereverTheControllerWasKilled(t *testing.T) {
 	if err := c.syncTrust(t.Context()); err != nil {
 		t.Fatalf("an older bundle in the store: syncTrust: %v", err)
 	}
-	if got := must(c.roots()); len(got) != 1 {
+	if got := must(c.trustedRoots()); len(got) != 1 {
 		t.Errorf("an older bundle in the store: roots = %v, want one", got)
 	}
 }
 
 // What was seen with two controllers: one told an agent of the new root, and the other,
 // which had not heard of it, renewed the agent's certificate below the old one alone.
-func TestARecoveredControllerIgnoresWhatARotationLeftForItsPredecessor(t *testing.T) {
+func TestRecoveredControllerIgnoresWhatARotationLeftForItsPredecessor(t *testing.T) {
 	f := newFleet(t)
 	clk := &clock{t: time.Now()}
 	f.twoLevels(clk)
-	c := f.up()
-	a := f.rotating(clk)
-	offered := must(a.offer(c.client)).GetIssuing()[0]
+	c := f.startController()
+	a := f.newRotatingAdmin(clk)
+	offered := must(a.offerRoot(c.client)).GetIssuing()[0]
 	offered.Certificate = must(f.CA.NewIssuing("controller-1", time.Hour, clk.now())).Cert()
-	if err := errors.Join(c.store.Trust.PutNewIssuingCert(t.Context(), "controller-1", a.give(offered, clk)), c.syncTrust(t.Context())); err != nil {
+	if err := errors.Join(c.store.Trust.PutNewIssuingCert(t.Context(), "controller-1", a.certifyIssuingCA(offered, clk)), c.syncTrust(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -300,11 +300,11 @@ func TestRenewWaitsUntilTheControllerKnowsANewRoot(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
 	f.twoLevels(clk)
-	c := f.up()
-	f.stop("pve1")
+	c := f.startController()
+	f.stopAgent("pve1")
 
-	a := f.rotating(clk)
-	given := a.give(must(a.offer(c.client)).GetIssuing()[0], clk)
+	a := f.newRotatingAdmin(clk)
+	given := a.certifyIssuingCA(must(a.offerRoot(c.client)).GetIssuing()[0], clk)
 	if err := errors.Join(c.store.Trust.PutNewIssuingCert(t.Context(), "controller-1", given), c.syncTrust(t.Context())); err != nil {
 		t.Fatal(err)
 	}
@@ -341,18 +341,18 @@ func TestRenewWaitsUntilTheControllerKnowsANewRoot(t *testing.T) {
 	}
 }
 
-func TestACertificateThatIsSignedWhileTheRootsChangeIsRememberedBelowBoth(t *testing.T) {
+func TestCertificateThatIsSignedWhileTheRootsChangeIsRememberedBelowBoth(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
 	f.twoLevels(clk)
-	c := f.up()
-	a := f.rotating(clk)
+	c := f.startController()
+	a := f.newRotatingAdmin(clk)
 	given := must(a.next.CrossSign(c.issuing.full().Certificate(), 365*24*time.Hour, clk.now()))
 	both := []*x509.Certificate{f.CA.Certificate(), a.next.Certificate()}
 	undo := c.issuing.signWith(must(c.issuing.full().WithCertificate(given)).ChainingTo(both), both)
 
 	id := pki.Identity{Role: pki.RoleAgent, Name: "pve1"}
-	_, i, err := c.sign(c.creds.PublicKey(), id, nil, "test")
+	_, i, err := c.issueCertificate(c.creds.PublicKey(), id, nil, "test")
 	if err != nil {
 		t.Fatalf("sign: %v", err)
 	}
@@ -364,7 +364,7 @@ func TestACertificateThatIsSignedWhileTheRootsChangeIsRememberedBelowBoth(t *tes
 	}
 
 	undo()
-	_, i, err = c.sign(c.creds.PublicKey(), id, nil, "test")
+	_, i, err = c.issueCertificate(c.creds.PublicKey(), id, nil, "test")
 	if err != nil {
 		t.Fatalf("when it came to nothing: sign: %v", err)
 	}
@@ -379,8 +379,8 @@ func TestRevocationDuringARotationIsValidUnderBothRoots(t *testing.T) {
 	f := newFleet(t, "pve1", "pve2")
 	clk := &clock{t: time.Now()}
 	f.twoLevels(clk)
-	c := f.up()
-	a := f.rotating(clk)
+	c := f.startController()
+	a := f.newRotatingAdmin(clk)
 	c.revokeNow(t, unknown)
 	known := func(when string) {
 		t.Helper()
@@ -390,7 +390,7 @@ func TestRevocationDuringARotationIsValidUnderBothRoots(t *testing.T) {
 			}
 		}
 	}
-	if _, err := a.add(c.client, must(a.offer(c.client)), clk); err != nil {
+	if _, err := a.addRoot(c.client, must(a.offerRoot(c.client)), clk); err != nil {
 		t.Fatal(err)
 	}
 	f.person(a.next, pki.RoleViewer, "viewer-1", a.next.Cert(), clk.now())
@@ -400,7 +400,7 @@ func TestRevocationDuringARotationIsValidUnderBothRoots(t *testing.T) {
 }
 
 // It has its issuing CA still, and a change of roots has every controller renew.
-func TestARevokedControllerStaysRevokedInARotation(t *testing.T) {
+func TestRevokedControllerStaysRevokedInARotation(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
 	f.twoLevels(clk)
@@ -411,9 +411,9 @@ func TestARevokedControllerStaysRevokedInARotation(t *testing.T) {
 	}
 	revoked := f.Serial("controller-1")
 
-	c := f.up()
-	a := f.rotating(clk)
-	if _, err := a.add(c.client, must(a.offer(c.client)), clk); err != nil {
+	c := f.startController()
+	a := f.newRotatingAdmin(clk)
+	if _, err := a.addRoot(c.client, must(a.offerRoot(c.client)), clk); err != nil {
 		t.Fatal(err)
 	}
 
@@ -451,16 +451,16 @@ func TestOldRootKeyIsUselessAfterARotation(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
 	f.twoLevels(clk)
-	c := f.up()
+	c := f.startController()
 
 	// Before, the thief is whoever they like, but no rotation is theirs.
 	thief := admin{f, must(pki.NextCA(f.CA.Certificate(), time.Hour, clk.now().Add(time.Minute))), []byte("guessed")}
-	_, err := thief.offer(c.client)
+	_, err := thief.offerRoot(c.client)
 	expect.Error(t, err, errdefs.ErrDenied, "fleet's key")
 
 	known := f.Serial("pve1")
-	a := f.rotating(clk)
-	if _, err := a.add(c.client, must(a.offer(c.client)), clk); err != nil {
+	a := f.newRotatingAdmin(clk)
+	if _, err := a.addRoot(c.client, must(a.offerRoot(c.client)), clk); err != nil {
 		t.Fatal(err)
 	}
 
@@ -522,12 +522,12 @@ func TestOldRootKeyIsUselessAfterARotation(t *testing.T) {
 	}
 }
 
-func TestARootWhoseKeyIsLostGivesWayByAFileOnTheControllersHost(t *testing.T) {
+func TestRootWithLostKeyIsReplacedByFileOnControllerHost(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
 	f.twoLevels(clk)
-	c := f.up()
-	a := f.rotating(clk)
+	c := f.startController()
+	a := f.newRotatingAdmin(clk)
 	root := a.next.Certificate()
 	req := &controllerv1.OfferRootRequest{Root: a.next.Cert(), Proof: pki.OfferProof(a.key, root)}
 	_, err := c.client.OfferRoot(t.Context(), req)
@@ -549,27 +549,27 @@ func TestARootWhoseKeyIsLostGivesWayByAFileOnTheControllersHost(t *testing.T) {
 	}
 }
 
-func TestARotationWithoutAllControllersIsRefusedBeforeAnything(t *testing.T) {
+func TestRotationWithoutAllControllersIsRefusedBeforeAnything(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
 	f.twoLevels(clk)
 	f.tune = func(a *Authority) { a.timeouts.agree = 300 * time.Millisecond }
-	c := f.up()
+	c := f.startController()
 	two := store.Certificate{Serial: "2c", Name: "controller-2", Role: pki.RoleController, NotBefore: clk.now(), NotAfter: clk.now().Add(time.Hour)}
 	if err := c.store.Certificates.Put(t.Context(), two); err != nil {
 		t.Fatal(err)
 	}
 
-	a := f.rotating(clk)
-	_, err := a.offer(c.client)
+	a := f.newRotatingAdmin(clk)
+	_, err := a.offerRoot(c.client)
 	expect.Error(t, err, errdefs.ErrUnavailable, "controller-2")
 	expect.Absent(t, err.Error(), "controller-1")
-	if n := len(must(c.roots())); n != 1 {
+	if n := len(must(c.trustedRoots())); n != 1 {
 		t.Errorf("got %d roots, want 1", n)
 	}
 
 	c.revokeNow(t, "2c")
-	if _, err := a.offer(c.client); err != nil {
+	if _, err := a.offerRoot(c.client); err != nil {
 		t.Errorf("without the one that is gone for good: %v", err)
 	}
 
@@ -582,7 +582,7 @@ func TestARotationWithoutAllControllersIsRefusedBeforeAnything(t *testing.T) {
 	if _, err := c.client.DropRoots(t.Context(), &controllerv1.DropRootsRequest{Sha256: a.hash(), Force: true}); !errors.Is(err, errdefs.ErrNotFound) {
 		t.Errorf("the only root that is trusted: %v", err)
 	}
-	if n := len(must(c.roots())); n != 1 {
+	if n := len(must(c.trustedRoots())); n != 1 {
 		t.Errorf("got %d roots, want 1", n)
 	}
 }
@@ -600,7 +600,7 @@ func TestTrustStatesShowEachSubjectsProgress(t *testing.T) {
 
 	var lines []string
 	for _, h := range got {
-		lines = append(lines, fmt.Sprintf("%s %s %s", h.GetHolder(), states(got)[h.GetHolder()], h.GetNotAfter().AsTime().Sub(now.UTC()).Round(time.Minute)))
+		lines = append(lines, fmt.Sprintf("%s %s %s", h.GetHolder(), trustStatesByHolder(got)[h.GetHolder()], h.GetNotAfter().AsTime().Sub(now.UTC()).Round(time.Minute)))
 	}
 	want := []string{"admin@me renewed 1h0m0s", "agent@pve1 late 1h0m0s", "agent@pve2 renewed 1h0m0s", "agent@pve3 off -1h0m0s", "controller@c1 late 1h0m0s", "viewer@me person 1h0m0s"}
 	if !slices.Equal(lines, want) {

@@ -12,7 +12,7 @@ import (
 // seal encrypts a value for the store with a key derived from the fleet's key, so that whoever only reads
 // the store learns no key. SECURITY.md says what a writer can do.
 func seal(fleet mark.Key, purpose string, plain []byte) ([]byte, error) {
-	aead, err := sealer(fleet, purpose)
+	aead, err := newAEAD(fleet, purpose)
 	if err != nil {
 		return nil, err
 	}
@@ -22,7 +22,7 @@ func seal(fleet mark.Key, purpose string, plain []byte) ([]byte, error) {
 }
 
 func unseal(fleet mark.Key, purpose string, sealed []byte) ([]byte, error) {
-	aead, err := sealer(fleet, purpose)
+	aead, err := newAEAD(fleet, purpose)
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +36,7 @@ func unseal(fleet mark.Key, purpose string, sealed []byte) ([]byte, error) {
 	return plain, nil
 }
 
-func sealer(fleet mark.Key, purpose string) (cipher.AEAD, error) {
+func newAEAD(fleet mark.Key, purpose string) (cipher.AEAD, error) {
 	block, err := aes.NewCipher(fleet.Derive(purpose))
 	if err != nil {
 		return nil, err

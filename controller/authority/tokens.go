@@ -35,7 +35,7 @@ func (a *Authority) CreateToken(ctx context.Context, req *controllerv1.CreateTok
 	if err != nil {
 		return nil, err
 	}
-	if a.issuing.current() == nil {
+	if a.issuing.currentCA() == nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this controller has no issuing CA, so no host can enrol with it")
 	}
 
@@ -88,7 +88,7 @@ func (a *Authority) CreateToken(ctx context.Context, req *controllerv1.CreateTok
 }
 
 func (a *Authority) createToken(ctx context.Context, id pki.Identity, t store.Token) (*controllerv1.CreateTokenResponse, error) {
-	tokens, err := a.tokens(ctx)
+	tokens, err := a.listAndPruneTokens(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -117,22 +117,22 @@ func (a *Authority) createToken(ctx context.Context, id pki.Identity, t store.To
 
 // ownRoot returns the latest root that has signed our issuing CA. A new host looks for that root in the handshake.
 func (a *Authority) ownRoot() (*x509.Certificate, error) {
-	roots, err := a.roots()
+	roots, err := a.trustedRoots()
 	if err != nil {
 		return nil, err
 	}
 
 	// Older roots may be dropped before the token is used.
 	for _, root := range slices.Backward(roots) {
-		if a.issuing.current().Certificate().CheckSignatureFrom(root) == nil {
+		if a.issuing.currentCA().Certificate().CheckSignatureFrom(root) == nil {
 			return root, nil
 		}
 	}
 	return nil, errdefs.Errorf(errdefs.ErrInvalid, "no root in the bundle has signed this controller's issuing CA; correct issuingCA in its configuration")
 }
 
-// tokens returns the tokens, newest first, and deletes those that expired more than tokenRetention ago.
-func (a *Authority) tokens(ctx context.Context) ([]store.Token, error) {
+// listAndPruneTokens returns the tokens, newest first, and deletes those that expired more than tokenRetention ago.
+func (a *Authority) listAndPruneTokens(ctx context.Context) ([]store.Token, error) {
 	all, err := a.store.Tokens.All(ctx)
 	if err != nil {
 		return nil, err
@@ -166,7 +166,7 @@ func tokenStatus(t store.Token) *controllerv1.TokenStatus {
 
 // ListTokens returns the tokens.
 func (a *Authority) ListTokens(ctx context.Context, _ *controllerv1.ListTokensRequest) (*controllerv1.ListTokensResponse, error) {
-	tokens, err := a.tokens(ctx)
+	tokens, err := a.listAndPruneTokens(ctx)
 	if err != nil {
 		return nil, err
 	}

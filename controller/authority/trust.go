@@ -22,7 +22,7 @@ type trustService struct {
 
 // Present returns the roots, revocations and gossip keys.
 func (a trustService) Present(context.Context, *trustv1.PresentRequest) (*trustv1.PresentResponse, error) {
-	t, err := a.trust()
+	t, err := a.trustMessage()
 	if err != nil {
 		return nil, err
 	}
@@ -30,10 +30,10 @@ func (a trustService) Present(context.Context, *trustv1.PresentRequest) (*trustv
 }
 
 // PresentTrust returns the roots, revocations and gossip keys.
-func (a *Authority) PresentTrust() (*trustv1.Trust, error) { return a.trust() }
+func (a *Authority) PresentTrust() (*trustv1.Trust, error) { return a.trustMessage() }
 
-// trust returns the message that this controller sends to agents.
-func (a *Authority) trust() (*trustv1.Trust, error) {
+// trustMessage returns the message that this controller sends to agents.
+func (a *Authority) trustMessage() (*trustv1.Trust, error) {
 	roots, err := a.creds.Roots()
 	if err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func (a *Authority) checkRemoved(ctx context.Context) error {
 // checkOwn returns an error if revoked holds for our own certificate or issuing CA.
 func (a *Authority) checkOwn(revoked func(serial string) bool) error {
 	own := []*x509.Certificate{a.creds.Leaf()}
-	if ca := a.issuing.current(); ca != nil {
+	if ca := a.issuing.currentCA(); ca != nil {
 		own = append(own, ca.Certificate())
 		if revoked(pki.Retirement(ca.Certificate())) {
 			return errdefs.Errorf(errdefs.ErrInvalid, "%s was replaced by hlctl recover, so it does not start; %v",

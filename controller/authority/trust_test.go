@@ -50,7 +50,7 @@ func (r *running) revokeNow(t *testing.T, serial string) *controllerv1.RevokeCer
 
 func TestRevocationTakesEffectEverywhereWithinFiveSeconds(t *testing.T) {
 	f := newFleet(t, "pve1", "pve2", "pve3")
-	c := f.up()
+	c := f.startController()
 	if _, err := c.viewer.Version(t.Context(), &controllerv1.VersionRequest{}); err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestRevocationTakesEffectEverywhereWithinFiveSeconds(t *testing.T) {
 		t.Errorf("the revoked viewer: %v", err)
 	}
 
-	f.within(1, "pve1", "pve2", "pve3")
+	f.waitForRevocationList(1, "pve1", "pve2", "pve3")
 	resp = c.revokeNow(t, f.Serial("viewer-1"))
 	if resp.GetNumber() != 1 {
 		t.Errorf("again: resp.Number = %v, want 1", resp.GetNumber())
@@ -94,7 +94,7 @@ func TestRevocationTakesEffectEverywhereWithinFiveSeconds(t *testing.T) {
 
 	// An agent that is revoked is spoken to no more.
 	c.revokeNow(t, strings.ToUpper(f.Serial("pve3")[:10]))
-	f.within(2, "pve1", "pve2")
+	f.waitForRevocationList(2, "pve1", "pve2")
 	client, err := c.controller.Client("pve3", f.agents["pve3"].Address())
 	if err != nil {
 		t.Fatal(err)
@@ -105,16 +105,16 @@ func TestRevocationTakesEffectEverywhereWithinFiveSeconds(t *testing.T) {
 }
 
 // A list that its own signer is on would be taken by nobody, and none after it.
-func TestAControllerCannotRevokeItsOwnChain(t *testing.T) {
+func TestControllerCannotRevokeItsOwnChain(t *testing.T) {
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	for _, r := range []struct {
 		name string
 		req  *controllerv1.RevokeCertificateRequest
 		next string
 	}{
 		{"the root", &controllerv1.RevokeCertificateRequest{Serial: pki.Serial(f.CA.Certificate())}, "hlctl trust rotate-ca"},
-		{"its issuing CA", &controllerv1.RevokeCertificateRequest{Serial: pki.Serial(c.issuing.current().Certificate())}, "hlctl hosts remove"},
+		{"its issuing CA", &controllerv1.RevokeCertificateRequest{Serial: pki.Serial(c.issuing.currentCA().Certificate())}, "hlctl hosts remove"},
 		{"its own certificate", &controllerv1.RevokeCertificateRequest{Serial: f.Serial("controller-1")}, "hlctl hosts remove"},
 		{"itself by name", &controllerv1.RevokeCertificateRequest{Holder: "controller@controller-1"}, "hlctl hosts remove"},
 	} {
@@ -131,13 +131,13 @@ func TestAControllerCannotRevokeItsOwnChain(t *testing.T) {
 		t.Errorf("revocation list number = %d, want 0", n)
 	}
 	c.revokeNow(t, unknown)
-	f.within(1, "pve1")
+	f.waitForRevocationList(1, "pve1")
 }
 
 // It has the key of an issuing CA, and would sign itself a certificate that is on no list.
-func TestARevokedControllerStopsAndCannotRestart(t *testing.T) {
+func TestRevokedControllerStopsAndCannotRestart(t *testing.T) {
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 
 	// As another controller does it, with the store that they share.
 	other := must(f.CA.NewIssuing("controller-2", time.Hour, time.Now()))
@@ -175,22 +175,22 @@ func TestARevokedControllerStopsAndCannotRestart(t *testing.T) {
 }
 
 // It may not have heard yet, and be asked at that moment.
-func TestARevokedControllerSignsNoList(t *testing.T) {
+func TestRevokedControllerSignsNoList(t *testing.T) {
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	c.kill()
 	c.store = must(f.openStore())
 	defer c.store.Close()
 
 	now := time.Now()
 	other := must(f.CA.NewIssuing("controller-2", time.Hour, now))
-	gone := map[string]time.Time{f.Serial("controller-1"): now, pki.Serial(c.issuing.current().Certificate()): now}
+	gone := map[string]time.Time{f.Serial("controller-1"): now, pki.Serial(c.issuing.currentCA().Certificate()): now}
 	list := must(other.SignRevocations(1, gone, now))
 	if ok, err := c.store.Trust.PutRevocations(t.Context(), list.PEM(), 0); !ok || err != nil {
 		t.Fatalf("PutRevocations = %t, %v; want true", ok, err)
 	}
 
-	_, err := c.revoke(t.Context(), unknown)
+	_, err := c.revokeSerials(t.Context(), unknown)
 	expect.Error(t, err, errdefs.ErrInvalid, "was revoked")
 	text, _, err := c.store.Trust.Revocations(t.Context())
 	if err != nil {
@@ -202,9 +202,9 @@ func TestARevokedControllerSignsNoList(t *testing.T) {
 }
 
 // Whoever has the key of a removed controller's issuing CA makes certificates for anybody.
-func TestTheIssuingCAOfARemovedControllerGoesWhenNobodyNeedsIt(t *testing.T) {
+func TestIssuingCAOfARemovedControllerGoesWhenNobodyNeedsIt(t *testing.T) {
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	other := must(f.CA.NewIssuing("controller-2", time.Hour, time.Now()))
 	ca := pki.Serial(other.Certificate())
 	told := store.IssuingCA{Controller: "controller-2", Certificates: other.Cert()}
@@ -258,42 +258,42 @@ func TestTheIssuingCAOfARemovedControllerGoesWhenNobodyNeedsIt(t *testing.T) {
 	}
 }
 
-func TestAControllerThatEnrolledWithAnotherStandsOnItsOwnIssuingCA(t *testing.T) {
+func TestControllerEnrolledByAnotherUsesItsOwnIssuingCA(t *testing.T) {
 	f := newFleet(t, "pve1")
 	id := pki.Identity{Role: pki.RoleController, Name: "controller-1"}
 	other := must(f.CA.NewIssuing("controller-2", time.Hour, time.Now()))
 	if err := must(other.Issue(id, time.Hour, time.Now())).Write(filepath.Join(f.Dir, "controller-1.pem"), filepath.Join(f.Dir, "controller-1.key")); err != nil {
 		t.Fatal(err)
 	}
-	c := f.up()
+	c := f.startController()
 	if by := c.creds.Leaf().Issuer.CommonName; by != pki.IssuingName("controller-1", fleetName) {
 		t.Errorf("issued by %q", by)
 	}
 }
 
-func TestAnAgentThatWasOffIsToldAsSoonAsItAnswers(t *testing.T) {
+func TestAgentThatWasOffIsToldAsSoonAsItAnswers(t *testing.T) {
 	f := newFleet(t, "pve1", "pve2")
-	c := f.up()
-	f.stop("pve2")
+	c := f.startController()
+	f.stopAgent("pve2")
 	c.revokeNow(t, f.Serial("viewer-1"))
-	f.within(1, "pve1")
-	f.start("pve2")
-	f.within(1, "pve2")
+	f.waitForRevocationList(1, "pve1")
+	f.startAgent("pve2")
+	f.waitForRevocationList(1, "pve2")
 }
 
-func TestTheListOutlivesTheLossOfTheStore(t *testing.T) {
+func TestRevocationListSurvivesLossOfStore(t *testing.T) {
 	for _, c := range []struct{ name, lost string }{{"of the store", "state/store"}, {"of all its state", "state"}} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newFleet(t, "pve1")
-			one := f.up()
+			one := f.startController()
 			one.revokeNow(t, f.Serial("viewer-1"))
-			f.within(1, "pve1")
+			f.waitForRevocationList(1, "pve1")
 
 			one.kill()
 			if err := os.RemoveAll(filepath.Join(f.Dir, c.lost)); err != nil {
 				t.Fatal(err)
 			}
-			two := f.up()
+			two := f.startController()
 			two.toldUntil(func() bool { return two.creds.Revocations().Number() > 0 }) // its own file, or the agent's answer
 
 			// What is revoked next is beside what was.
@@ -301,21 +301,21 @@ func TestTheListOutlivesTheLossOfTheStore(t *testing.T) {
 			if got := two.creds.Revocations(); !got.Has(unknown) || !got.Has(f.Serial("viewer-1")) {
 				t.Errorf("list %d = %v, want both the old and the new revocation", got.Number(), got.Serials())
 			}
-			f.within(two.creds.Revocations().Number(), "pve1")
+			f.waitForRevocationList(two.creds.Revocations().Number(), "pve1")
 		})
 	}
 }
 
-func TestAControllerThatLostItsListAddsToWhatTheAgentsHave(t *testing.T) {
+func TestControllerThatLostItsListAddsToWhatTheAgentsHave(t *testing.T) {
 	f := newFleet(t, "pve1")
 	issuing := must(f.CA.NewIssuing("controller-2", time.Hour, time.Now()))
 	theirs := must(issuing.SignRevocations(7, map[string]time.Time{"def": time.Now()}, time.Now()))
 	must(f.agents["pve1"].Creds().SetRevocations(theirs.PEM()))
-	f.stop("pve1")
-	c := f.up()
+	f.stopAgent("pve1")
+	c := f.startController()
 	c.revokeNow(t, unknown) // number 1, older than what the agent goes by
-	f.start("pve1")
-	f.within(8, "pve1")
+	f.startAgent("pve1")
+	f.waitForRevocationList(8, "pve1")
 	if got := f.agents["pve1"].Creds().Revocations(); !got.Has(unknown) || !got.Has("def") {
 		t.Errorf("list %d = %v, want the revocations of both the agent and the controller", got.Number(), got.Serials())
 	}
@@ -323,7 +323,7 @@ func TestAControllerThatLostItsListAddsToWhatTheAgentsHave(t *testing.T) {
 
 func TestOnlyAgentsAreToldTheGossipKeys(t *testing.T) {
 	f := newFleet(t, "pve1")
-	c := f.up()
+	c := f.startController()
 	for _, name := range []string{"admin-1", "viewer-1", "controller-1"} {
 		conn := must(rpc.Dial(rpc.Target{Address: c.address, Role: pki.RoleController, Credentials: f.Creds(name)}))
 		if _, err := trustv1.NewTrustServiceClient(conn).Present(t.Context(), &trustv1.PresentRequest{}); !errors.Is(err, errdefs.ErrDenied) {
@@ -336,12 +336,12 @@ func TestOnlyAgentsAreToldTheGossipKeys(t *testing.T) {
 	}
 }
 
-func TestARotationOfTheGossipKeyLosesNobodyWhoIsThere(t *testing.T) {
+func TestGossipKeyRotationLosesNoReachablePeer(t *testing.T) {
 	f := newFleet(t, "pve1", "pve2", "pve3")
-	c := f.up()
-	f.within(0, "pve1")
+	c := f.startController()
+	f.waitForRevocationList(0, "pve1")
 	old := must(gossip.ReadKeys(c.cfg.GossipKeys))
-	f.stop("pve3")
+	f.stopAgent("pve3")
 
 	for range 2 {
 		resp, err := c.client.RotateGossip(t.Context(), &controllerv1.RotateGossipRequest{})
@@ -378,7 +378,7 @@ func TestARotationOfTheGossipKeyLosesNobodyWhoIsThere(t *testing.T) {
 	}
 
 	// One that was off gets it when it is back, and so does a controller from the store.
-	f.start("pve3")
+	f.startAgent("pve3")
 	for done := false; !done; {
 		<-f.Sent
 		rings := f.agents["pve3"].Keyrings()
@@ -389,7 +389,7 @@ func TestARotationOfTheGossipKeyLosesNobodyWhoIsThere(t *testing.T) {
 	if err := gossip.WriteKeys(c.cfg.GossipKeys, old); err != nil {
 		t.Fatal(err)
 	}
-	c = f.up()
+	c = f.startController()
 	if got := must(gossip.ReadKeys(c.cfg.GossipKeys)); !slices.EqualFunc(got, now, bytes.Equal) {
 		t.Error("the controller goes by the old key")
 	}
@@ -398,12 +398,12 @@ func TestARotationOfTheGossipKeyLosesNobodyWhoIsThere(t *testing.T) {
 	}
 }
 
-func TestARotationDoesNotWaitForWhoIsRevoked(t *testing.T) {
+func TestRotationDoesNotWaitForRevokedPeers(t *testing.T) {
 	f := newFleet(t, "pve1", "pve2")
-	c := f.up()
-	f.within(0, "pve1", "pve2")
+	c := f.startController()
+	f.waitForRevocationList(0, "pve1", "pve2")
 	c.revokeNow(t, f.Serial("pve2")) // it is alive in the gossip still
-	f.within(1, "pve1")
+	f.waitForRevocationList(1, "pve1")
 
 	resp, err := c.client.RotateGossip(t.Context(), &controllerv1.RotateGossipRequest{})
 	if err != nil {
@@ -421,7 +421,7 @@ func TestARotationDoesNotWaitForWhoIsRevoked(t *testing.T) {
 	}
 }
 
-func TestTheGossipKeysInTheStoreAreSealed(t *testing.T) {
+func TestGossipKeysInTheStoreAreSealed(t *testing.T) {
 	f := newFleet(t)
 	keys := [][]byte{gossip.NewKey()}
 	sealed := must(sealKeyring(f.Key(), keys))

@@ -155,10 +155,10 @@ func (b *Backups) Create(ctx context.Context) (*controllerv1.CreateBackupRespons
 	resp := new(controllerv1.CreateBackupResponse)
 	defer b.Check() // the workers repeat what fails here
 
-	err := b.workers[onController].do(ctx, func() error {
-		d, err := b.draft(ctx)
+	err := b.workers[onController].runExclusively(ctx, func() error {
+		d, err := b.collectDraft(ctx)
 		if err == nil {
-			resp.File, resp.Snapshots, err = b.write(ctx, d)
+			resp.File, resp.Snapshots, err = b.writeBackup(ctx, d)
 		}
 		return err
 	})
@@ -171,7 +171,7 @@ func (b *Backups) Create(ctx context.Context) (*controllerv1.CreateBackupRespons
 
 	var wg sync.WaitGroup
 	for _, k := range copyKinds {
-		wg.Go(func() { _ = b.workers[k].do(ctx, func() error { return b.copyLatest(ctx, k) }) }) // the status has the error
+		wg.Go(func() { _ = b.workers[k].runExclusively(ctx, func() error { return b.copyLatest(ctx, k) }) }) // the status has the error
 	}
 	wg.Wait()
 
@@ -195,9 +195,9 @@ func (b *Backups) Status(ctx context.Context) ([]*controllerv1.BackupStatus, err
 	return all, err
 }
 
-// record stores the state of a place with the result of an attempt, and returns that result. An attempt that was
+// recordAttempt stores the state of a place with the result of an attempt, and returns that result. An attempt that was
 // cancelled says nothing about the place.
-func (b *Backups) record(ctx context.Context, k kind, p store.BackupPlace, result error) error {
+func (b *Backups) recordAttempt(ctx context.Context, k kind, p store.BackupPlace, result error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

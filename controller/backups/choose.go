@@ -13,10 +13,10 @@ const triedCopies = 4
 // candidates are copies of one cluster's snapshots. A backup holds the first that can be read.
 type candidates []snapshotCopy
 
-// choose returns the candidates for each snapshot of the next backup: one for the cluster of each Spec, then one for the
+// snapshotCandidates returns the candidates for each snapshot of the next backup: one for the cluster of each Spec, then one for the
 // last cluster of each Spec that has no snapshot of a present one. Any other cluster gets one only if no host has its
 // newest snapshot, because the rotation of backups would take that away.
-func choose(clusters fleet.Clusters, copies []snapshotCopy) (all []candidates) {
+func snapshotCandidates(clusters fleet.Clusters, copies []snapshotCopy) (all []candidates) {
 	described := make([]*homelabv1.Snapshot, len(copies))
 	for i, c := range copies {
 		described[i] = c.Snapshot
@@ -24,7 +24,7 @@ func choose(clusters fleet.Clusters, copies []snapshotCopy) (all []candidates) {
 	clusters.Identify(described)
 
 	// Of equal copies, that in an earlier backup comes first, because it needs no transfer.
-	rest := slices.Concat(only(copies, snapshotCopy.inBackup), only(copies, snapshotCopy.onHost))
+	rest := slices.Concat(filterCopies(copies, snapshotCopy.inBackup), filterCopies(copies, snapshotCopy.onHost))
 	slices.SortStableFunc(rest, func(a, b snapshotCopy) int { return b.GetAt().AsTime().Compare(a.GetAt().AsTime()) })
 
 	take := func(match func(*homelabv1.Snapshot) bool) bool {
@@ -62,7 +62,7 @@ func choose(clusters fleet.Clusters, copies []snapshotCopy) (all []candidates) {
 		}
 	}
 
-	for _, carried := range only(rest, snapshotCopy.inBackup) {
+	for _, carried := range filterCopies(rest, snapshotCopy.inBackup) {
 		same := func(s *homelabv1.Snapshot) bool { return s.GetCluster() == carried.GetCluster() }
 		safe := slices.ContainsFunc(rest, func(c snapshotCopy) bool {
 			return c.onHost() && same(c.Snapshot) && !c.GetAt().AsTime().Before(carried.GetAt().AsTime())
@@ -74,6 +74,6 @@ func choose(clusters fleet.Clusters, copies []snapshotCopy) (all []candidates) {
 	return all
 }
 
-func only(copies []snapshotCopy, match func(snapshotCopy) bool) []snapshotCopy {
+func filterCopies(copies []snapshotCopy, match func(snapshotCopy) bool) []snapshotCopy {
 	return slices.DeleteFunc(slices.Clone(copies), func(c snapshotCopy) bool { return !match(c) })
 }

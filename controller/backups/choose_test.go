@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-func TestABackupTakesTheNewestSnapshotOfEachSpecsCluster(t *testing.T) {
+func TestBackupTakesTheNewestSnapshotOfEachSpecsCluster(t *testing.T) {
 	home := fleet.Cluster{Spec: &spec.Spec{Name: "home"}, Record: &homelabv1.ClusterRecord{CaHash: "h"}}
 	trial := fleet.Cluster{Spec: &spec.Spec{Name: "trial"}, Record: &homelabv1.ClusterRecord{Id: "t", CaHash: "h"}}
 	destroyed := fleet.Cluster{Spec: trial.Spec, Last: store.SnapshotStatus{Cluster: "t"}}
@@ -39,7 +39,7 @@ func TestABackupTakesTheNewestSnapshotOfEachSpecsCluster(t *testing.T) {
 		}
 
 		var got []string
-		for _, c := range choose(tc.specs, copies) {
+		for _, c := range snapshotCandidates(tc.specs, copies) {
 			got = append(got, c[0].origin)
 		}
 		if strings.Join(got, " ") != tc.want {
@@ -48,7 +48,7 @@ func TestABackupTakesTheNewestSnapshotOfEachSpecsCluster(t *testing.T) {
 	}
 }
 
-func TestEveryPlaceThatASpecNamesGetsTheBackups(t *testing.T) {
+func TestBackupsReachEveryDestinationOfASpec(t *testing.T) {
 	var specs fleet.Clusters
 	for _, b := range []*spec.Backups{nil, {Folder: "/nas", Keep: 14, S3URL: "https://s3", S3Credentials: "a"}, {Folder: "/nas/", Keep: 1}, {Folder: "/usb", Keep: 2, S3URL: "https://s3", S3Credentials: "b"}} {
 		specs = append(specs, fleet.Cluster{Spec: &spec.Spec{Backups: b}})

@@ -31,9 +31,9 @@ type host struct {
 	client agentv1.AgentServiceClient
 }
 
-// hosts returns the hosts that answer, by name. The controller's own host comes last, because its loss is the reason
+// reachableHosts returns the hosts that answer, by name. The controller's own host comes last, because its loss is the reason
 // for a backup.
-func (b *Backups) hosts(ctx context.Context) []host {
+func (b *Backups) reachableHosts(ctx context.Context) []host {
 	var others, own []host
 	all := b.fleet.Observer.All()
 	removed := b.cfg.Removed(ctx)
@@ -57,8 +57,8 @@ func (b *Backups) hosts(ctx context.Context) []host {
 	return append(others, own...)
 }
 
-// blame says on which host a call has failed.
-func (h host) blame(err error) error {
+// wrapError says on which host a call has failed.
+func (h host) wrapError(err error) error {
 	switch {
 	case rpc.IsUnknownCall(err):
 		err = remediation.Errorf("the host agent is too old for backups; %v", remediation.UpgradeHosts.To("to upgrade it"))
@@ -87,17 +87,17 @@ func (b *Backups) copyLatest(ctx context.Context, k kind) error {
 func (b *Backups) copyToHosts(ctx context.Context, file backup.File, last store.BackupPlace) error {
 	var keepers []string
 	var failure error
-	for _, h := range b.hosts(ctx) {
+	for _, h := range b.reachableHosts(ctx) {
 		var err error
 		hasCopy := last.Name == file.Name && slices.Contains(last.Hosts, h.name)
 		if !hasCopy {
-			err = b.send(ctx, backup.Agent{Client: h.client}, file, keepNearby)
+			err = b.sendBackup(ctx, backup.Agent{Client: h.client}, file, keepNearby)
 		}
 
 		if err == nil {
 			keepers = append(keepers, h.name)
 		} else if !rpc.IsUnknownCall(err) {
-			failure = cmp.Or(failure, h.blame(err))
+			failure = cmp.Or(failure, h.wrapError(err))
 		}
 		if len(keepers) == hostCopies {
 			failure = nil
@@ -113,10 +113,10 @@ func (b *Backups) copyToHosts(ctx context.Context, file backup.File, last store.
 	case failure == nil && last.Failed == "":
 		return nil
 	}
-	return b.record(ctx, onHosts, last, failure)
+	return b.recordAttempt(ctx, onHosts, last, failure)
 }
 
-func (b *Backups) send(ctx context.Context, to backup.Agent, file backup.File, keep int) error {
+func (b *Backups) sendBackup(ctx context.Context, to backup.Agent, file backup.File, keep int) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout(file.Bytes))
 	defer cancel()
 	data, err := b.own.Get(ctx, file.Name)

@@ -33,8 +33,8 @@ func (l *listing) read(ctx context.Context, from backup.Source) (err error) {
 	return err
 }
 
-// listings lists all places at once, and returns the nearest first.
-func (b *Backups) listings(ctx context.Context) ([]*listing, error) {
+// listDestinations lists all places at once, and returns the nearest first.
+func (b *Backups) listDestinations(ctx context.Context) ([]*listing, error) {
 	specs, err := b.fleet.Clusters(ctx)
 	if err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func (b *Backups) listings(ctx context.Context) ([]*listing, error) {
 	}
 
 	start(onController, b.cfg.Controller, func(l *listing) error { return l.read(ctx, b.own) })
-	hosts := b.hosts(ctx)
+	hosts := b.reachableHosts(ctx)
 	for _, h := range hosts {
 		start(onHosts, h.name, func(l *listing) error { return l.read(ctx, backup.Agent{Client: h.client}) })
 	}
@@ -64,7 +64,7 @@ func (b *Backups) listings(ctx context.Context) ([]*listing, error) {
 	for _, k := range copyKinds {
 		for _, o := range offSites(specs, k) {
 			start(k, o.where, func(l *listing) error {
-				_, err := o.through(hosts, func(a backup.Agent) error { return l.read(ctx, a) })
+				_, err := o.tryHosts(hosts, func(a backup.Agent) error { return l.read(ctx, a) })
 				return err
 			})
 		}
@@ -76,7 +76,7 @@ func (b *Backups) listings(ctx context.Context) ([]*listing, error) {
 
 // List returns the copies of this fleet's backups in all places.
 func (b *Backups) List(ctx context.Context) (*controllerv1.ListBackupsResponse, error) {
-	all, err := b.listings(ctx)
+	all, err := b.listDestinations(ctx)
 	resp := new(controllerv1.ListBackupsResponse)
 	for _, l := range all {
 		if l.err != nil && !rpc.IsUnknownCall(l.err) {
@@ -101,7 +101,7 @@ func (b *Backups) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	if _, here := b.ownFile(ctx, name); here {
 		return b.own.Get(ctx, name)
 	}
-	all, err := b.listings(ctx)
+	all, err := b.listDestinations(ctx)
 	for _, l := range all {
 		if slices.ContainsFunc(l.files, func(f backup.File) bool { return f.Name == name }) {
 			return l.source.Get(ctx, name)

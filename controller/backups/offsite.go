@@ -41,7 +41,7 @@ func offSites(specs fleet.Clusters, k kind) (all []*offSite) {
 		}
 
 		where := cmp.Or(way.GetFolder(), way.GetS3Url())
-		i := slices.IndexFunc(all, func(o *offSite) bool { return o.same(where) })
+		i := slices.IndexFunc(all, func(o *offSite) bool { return o.isSameDestination(where) })
 		if i < 0 {
 			i = len(all)
 			all = append(all, &offSite{where: where})
@@ -60,11 +60,13 @@ func offSites(specs fleet.Clusters, k kind) (all []*offSite) {
 	return all
 }
 
-// same also matches another spelling, whose lower keep would otherwise delete the backups there.
-func (o *offSite) same(where string) bool { return path.Clean(o.where) == path.Clean(where) }
+// isSameDestination also matches another spelling, whose lower keep would otherwise delete the backups there.
+func (o *offSite) isSameDestination(where string) bool {
+	return path.Clean(o.where) == path.Clean(where)
+}
 
-// through calls use with one host after the other, until a host is set up for the place. It returns that host.
-func (o *offSite) through(hosts []host, use func(backup.Agent) error) (by string, failure error) {
+// tryHosts calls use with one host after the other, until a host is set up for the place. It returns that host.
+func (o *offSite) tryHosts(hosts []host, use func(backup.Agent) error) (by string, failure error) {
 	for _, way := range o.ways {
 		by, err := throughAHost(hosts, way, use)
 		if err == nil {
@@ -82,9 +84,9 @@ func throughAHost(hosts []host, place *homelabv1.BackupPlace, use func(backup.Ag
 		case err == nil:
 			return h.name, nil
 		case errors.Is(err, errdefs.ErrRefused) || rpc.IsUnknownCall(err):
-			refused = cmp.Or(refused, h.blame(err))
+			refused = cmp.Or(refused, h.wrapError(err))
 		default:
-			return "", h.blame(err)
+			return "", h.wrapError(err)
 		}
 	}
 	return "", cmp.Or(refused, errdefs.Errorf(errdefs.ErrUnavailable, "no host is reachable"))
@@ -123,13 +125,13 @@ func (b *Backups) copyOffSite(ctx context.Context, k kind, status store.BackupSt
 			continue
 		}
 
-		by, err := o.through(b.hosts(ctx), func(a backup.Agent) error { return b.send(ctx, a, file, o.keep) })
+		by, err := o.tryHosts(b.reachableHosts(ctx), func(a backup.Agent) error { return b.sendBackup(ctx, a, file, o.keep) })
 		if err == nil {
 			last.Name = file.Name
 			last.At = b.fleet.Now().UTC()
 			last.Hosts = []string{by}
 		}
-		failure = cmp.Or(failure, b.record(ctx, k, last, err))
+		failure = cmp.Or(failure, b.recordAttempt(ctx, k, last, err))
 	}
 	return failure
 }

@@ -67,7 +67,7 @@ func (b *Backups) snapshotCopies(ctx context.Context) []snapshotCopy {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	var found []snapshotCopy
-	for _, h := range b.hosts(ctx) {
+	for _, h := range b.reachableHosts(ctx) {
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, listTimeout)
 			defer cancel()
@@ -85,7 +85,7 @@ func (b *Backups) snapshotCopies(ctx context.Context) []snapshotCopy {
 	}
 
 	wg.Wait()
-	return append(b.carried(ctx), b.withoutDeleted(ctx, found)...)
+	return append(b.snapshotsInOwnBackups(ctx), b.withoutDeleted(ctx, found)...)
 }
 
 func (h host) getSnapshot(ctx context.Context, snap *homelabv1.Snapshot) (io.ReadCloser, k3s.Tokens, error) {
@@ -97,8 +97,8 @@ func (h host) getSnapshot(ctx context.Context, snap *homelabv1.Snapshot) (io.Rea
 	return rpc.ReadChunks(stream.Recv, nil), k3s.TokensIn(head), err
 }
 
-// carried returns the snapshots in the controller's own backups, from the newest backup on.
-func (b *Backups) carried(ctx context.Context) (all []snapshotCopy) {
+// snapshotsInOwnBackups returns the snapshots in the controller's own backups, from the newest backup on.
+func (b *Backups) snapshotsInOwnBackups(ctx context.Context) (all []snapshotCopy) {
 	files, _ := b.own.List(ctx)
 	for _, file := range files {
 		f, err := b.own.Get(ctx, file.Name)
@@ -134,7 +134,7 @@ func (b *Backups) Snapshots(ctx context.Context, onHosts []*homelabv1.Snapshot) 
 	for _, snap := range onHosts {
 		listed[snap.GetName()] = true
 	}
-	for _, c := range b.carried(ctx) {
+	for _, c := range b.snapshotsInOwnBackups(ctx) {
 		if !listed[c.GetName()] {
 			listed[c.GetName()] = true
 			snap := proto.CloneOf(c.Snapshot)
@@ -149,15 +149,15 @@ func (b *Backups) Snapshots(ctx context.Context, onHosts []*homelabv1.Snapshot) 
 // Unpack copies an etcd snapshot with its token from the controller's backups to one of the hosts.
 func (b *Backups) Unpack(ctx context.Context, snap *homelabv1.Snapshot, hosts []string) error {
 	err := errdefs.Errorf(errdefs.ErrUnavailable, "no host of the Spec is reachable; %v", remediation.Hosts.See())
-	for _, c := range b.carried(ctx) {
-		for _, h := range b.hosts(ctx) {
+	for _, c := range b.snapshotsInOwnBackups(ctx) {
+		for _, h := range b.reachableHosts(ctx) {
 			if !snapshot.Same(c.Snapshot, snap) || !slices.Contains(hosts, h.name) {
 				continue
 			}
 			if err = h.putSnapshot(ctx, c); err == nil {
 				return nil
 			}
-			err = h.blame(err)
+			err = h.wrapError(err)
 		}
 	}
 	return fmt.Errorf("nothing was done: snapshot %s is only in a backup, and cannot be copied to a host: %w", snap.GetName(), err)

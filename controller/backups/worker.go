@@ -19,8 +19,8 @@ func (w *worker) wake() {
 	}
 }
 
-// do calls work once no other work is in progress.
-func (w *worker) do(ctx context.Context, work func() error) error {
+// runExclusively calls work once no other work is in progress.
+func (w *worker) runExclusively(ctx context.Context, work func() error) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
@@ -40,7 +40,7 @@ func (w *worker) run(ctx context.Context, work func() error) {
 		case <-time.After(pause):
 		}
 
-		if w.do(ctx, work) == nil {
+		if w.runExclusively(ctx, work) == nil {
 			pause = idleCheck
 			retry = firstRetry
 		} else {

@@ -35,8 +35,8 @@ type draft struct {
 	selftest  store.Owner // its records stay out
 }
 
-// draft collects the content of a backup, or returns errNoSpec.
-func (b *Backups) draft(ctx context.Context) (*draft, error) {
+// collectDraft collects the content of a backup, or returns errNoSpec.
+func (b *Backups) collectDraft(ctx context.Context) (*draft, error) {
 	st := b.fleet.Store
 	set, err := b.fleet.Specs(ctx)
 	if err != nil || !set.Default.Stored() {
@@ -58,7 +58,7 @@ func (b *Backups) draft(ctx context.Context) (*draft, error) {
 	}
 
 	clusters = slices.DeleteFunc(clusters, func(c fleet.Cluster) bool { return c.ID == selftest.ID })
-	d := &draft{selftest: selftest, snapshots: choose(clusters, b.snapshotCopies(ctx)), contents: backup.Contents{
+	d := &draft{selftest: selftest, snapshots: snapshotCandidates(clusters, b.snapshotCopies(ctx)), contents: backup.Contents{
 		Fleet: b.fleet.Name, Roots: trust.GetRoots(), Revocations: trust.GetRevocations(), GossipKeys: trust.GetGossipKeys(),
 		Agents: map[string]string{}, Spec: backup.Spec{Name: applied.File, Text: applied.Text},
 	}}
@@ -97,12 +97,12 @@ func (b *Backups) writeIfDue(ctx context.Context) error {
 	}
 
 	last := status.Places[onController]
-	d, err := b.draft(ctx)
+	d, err := b.collectDraft(ctx)
 	switch {
 	case errors.Is(err, errNoSpec):
 		return nil
 	case err != nil:
-		return b.record(ctx, onController, last, err)
+		return b.recordAttempt(ctx, onController, last, err)
 	}
 
 	// A file that another controller wrote is needed here only to repeat a copy.
@@ -113,14 +113,14 @@ func (b *Backups) writeIfDue(ctx context.Context) error {
 	due := d.digest != status.Digest || last.Failed != "" || b.fleet.Now().Sub(last.At).Abs() >= renewAfter
 	nothingToCopyFrom := lacking && !here
 	if forced || due || nothingToCopyFrom || !b.hasSaved(ctx, d.contents.Settings) {
-		_, _, err = b.write(ctx, d)
+		_, _, err = b.writeBackup(ctx, d)
 	}
 	return err
 }
 
-// write writes a backup into the controller's folder, and records the result. It returns the file and its etcd
+// writeBackup writes a backup into the controller's folder, and records the result. It returns the file and its etcd
 // snapshots. It returns a file together with an error if the file lacks the newest snapshot of a cluster.
-func (b *Backups) write(ctx context.Context, d *draft) (file *homelabv1.BackupFile, snapshots []*homelabv1.Snapshot, err error) {
+func (b *Backups) writeBackup(ctx context.Context, d *draft) (file *homelabv1.BackupFile, snapshots []*homelabv1.Snapshot, err error) {
 	st := b.fleet.Store
 	b.forced.Store(false)
 	series := backup.NewSeries()
@@ -147,13 +147,13 @@ func (b *Backups) write(ctx context.Context, d *draft) (file *homelabv1.BackupFi
 		_, err = st.Backups.Change(ctx, func(s *store.BackupStatus) { s.Digest = d.digest })
 	}
 	if err != nil {
-		return nil, nil, b.record(ctx, onController, last, err)
+		return nil, nil, b.recordAttempt(ctx, onController, last, err)
 	}
 
 	written, _ := b.ownFile(ctx, name)
 	b.fleet.Log.Info("backup written", "name", name, "bytes", written.Bytes, "snapshots", len(snapshots))
 	err = cmp.Or(backup.Prune(ctx, b.own, name, keepNearby), lacks)
-	return written.Proto(), snapshots, b.record(ctx, onController, store.BackupPlace{Name: name, At: c.Written}, err)
+	return written.Proto(), snapshots, b.recordAttempt(ctx, onController, store.BackupPlace{Name: name, At: c.Written}, err)
 }
 
 // nextName returns a name that sorts after all earlier ones, even if the clock was set back.

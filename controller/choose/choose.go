@@ -27,7 +27,7 @@ type Chooser struct {
 	Go func(func(life context.Context))
 
 	channels channels
-	probed   atomic.Pointer[probed]
+	probed   atomic.Pointer[probeResults]
 }
 
 // Complete gives a request with a short Spec the complete one. It supplies package resolve with the facts, and with the
@@ -131,7 +131,7 @@ func (c *Chooser) resolveFully(ctx context.Context, in resolve.Input, hosts map[
 				return result, err
 			}
 		case result.Needs.Inside:
-			if in.Inside, err = c.lookInside(ctx, in.Spec, result.Choices); err != nil {
+			if in.Inside, err = c.probeGuests(ctx, in.Spec, result.Choices); err != nil {
 				return result, err
 			}
 		default:
@@ -141,8 +141,8 @@ func (c *Chooser) resolveFully(ctx context.Context, in resolve.Input, hosts map[
 	return result, ctx.Err()
 }
 
-// lookInside probes the guests of a short Spec, on the hosts assigned to them so far.
-func (c *Chooser) lookInside(ctx context.Context, short *spec.Spec, choices *spec.Choices) (*resolve.GuestFacts, error) {
+// probeGuests probes the guests of a short Spec, on the hosts assigned to them so far.
+func (c *Chooser) probeGuests(ctx context.Context, short *spec.Spec, choices *spec.Choices) (*resolve.GuestFacts, error) {
 	sp, faults := short.Complete(choices)
 	if len(faults) > 0 {
 		return nil, specs.Invalid(faults)

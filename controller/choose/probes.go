@@ -21,8 +21,8 @@ import (
 // probesLast is how long an apply relies on the probes of its plan. New ones would delay its first step.
 const probesLast = time.Minute
 
-// probed is the result of the latest probes of the addresses that are set in the Spec.
-type probed struct {
+// probeResults is the result of the latest probes of the addresses that are set in the Spec.
+type probeResults struct {
 	probes []resolve.Probe
 	macs   map[netip.Addr]string
 	at     time.Time
@@ -53,8 +53,8 @@ func (c *Chooser) ProbeStated(ctx context.Context, req *request.Request, planned
 		if slices.ContainsFunc(probes, away) { // it may be back
 			hosts = c.Observer.Observe(ctx, targets)
 		}
-		last = &probed{probes: probes, at: c.Now()}
-		last.macs, _ = c.probe(ctx, slices.DeleteFunc(slices.Clone(probes), away), hosts)
+		last = &probeResults{probes: probes, at: c.Now()}
+		last.macs, _ = c.probeAddresses(ctx, slices.DeleteFunc(slices.Clone(probes), away), hosts)
 		c.probed.Store(last)
 	}
 
@@ -64,7 +64,7 @@ func (c *Chooser) ProbeStated(ctx context.Context, req *request.Request, planned
 
 // answerProbes adds the results of probes to the answers for package resolve.
 func (c *Chooser) answerProbes(ctx context.Context, probes []resolve.Probe, hosts map[string]fleet.HostState, answers *resolve.Answers) {
-	macs, failed := c.probe(ctx, probes, hosts)
+	macs, failed := c.probeAddresses(ctx, probes, hosts)
 	maps.Copy(answers.Unprobed, failed)
 	for _, p := range probes {
 		if failed[p.Host] != "" {
@@ -76,8 +76,8 @@ func (c *Chooser) answerProbes(ctx context.Context, probes []resolve.Probe, host
 	}
 }
 
-// probe asks the agents for the MACs of the machines that answer at addresses. failed has the errors, by host.
-func (c *Chooser) probe(ctx context.Context, probes []resolve.Probe, hosts map[string]fleet.HostState) (macs map[netip.Addr]string, failed map[string]string) {
+// probeAddresses asks the agents for the MACs of the machines that answer at addresses. failed has the errors, by host.
+func (c *Chooser) probeAddresses(ctx context.Context, probes []resolve.Probe, hosts map[string]fleet.HostState) (macs map[netip.Addr]string, failed map[string]string) {
 	macs = map[netip.Addr]string{}
 	failed = map[string]string{}
 	var mu sync.Mutex

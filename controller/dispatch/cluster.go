@@ -30,9 +30,9 @@ func (c *clusterRecord) get() *homelabv1.ClusterRecord {
 	return c.record
 }
 
-// begin stores that a guest runs the cluster-init. If the controller dies now, no other guest starts a second
+// recordClusterInit stores that a guest runs the cluster-init. If the controller dies now, no other guest starts a second
 // cluster.
-func (c *clusterRecord) begin(ctx context.Context, guest string) error {
+func (c *clusterRecord) recordClusterInit(ctx context.Context, guest string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.record.GetFirstGuest() != "" {
@@ -75,9 +75,9 @@ func (c *clusterRecord) putLocked(ctx context.Context, record *homelabv1.Cluster
 	return nil
 }
 
-// verify checks that a server, whose token names the CA with that hash, belongs to the recorded cluster. Another
+// checkSameCluster checks that a server, whose token names the CA with that hash, belongs to the recorded cluster. Another
 // hash proves nothing, because the CA may have been rotated. The uid of the namespace kube-system decides then.
-func (c *clusterRecord) verify(ctx context.Context, server fleet.Server, hash string) error {
+func (c *clusterRecord) checkSameCluster(ctx context.Context, server fleet.Server, hash string) error {
 	if c.get().GetStale() && hash != "" && server.Guest != "" {
 		return c.refresh(ctx, server, hash)
 	}

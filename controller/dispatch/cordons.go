@@ -29,9 +29,9 @@ func (c *Cordons) node(w fleet.State, guest string) *homelabv1.Node {
 	return c.run.assess(w).NodeOf(guest)
 }
 
-// fill completes a drain or an uncordon. Before the first attempt of a drain, it notes whether somebody else has
+// fillRequest completes a drain or an uncordon. Before the first attempt of a drain, it notes whether somebody else has
 // cordoned the Node.
-func (c *Cordons) fill(s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest) {
+func (c *Cordons) fillRequest(s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest) {
 	guest := s.GetGuest()
 	rec := c.guests.get(guest)
 	switch s.GetAction() {
@@ -79,7 +79,7 @@ func (c *Cordons) RecordDrain(ctx context.Context, s *homelabv1.Step, result *ag
 		return nil, nil
 	}
 
-	stayed, err := c.stayed(ctx, guest, result)
+	stayed, err := c.remainingPods(ctx, guest, result)
 	switch {
 	case err != nil, stayed == nil:
 		return nil, err
@@ -91,8 +91,8 @@ func (c *Cordons) RecordDrain(ctx context.Context, s *homelabv1.Step, result *ag
 	return stayed, nil
 }
 
-// stayed returns the pods that an incomplete drain has left, or nil if their Node is dead.
-func (c *Cordons) stayed(ctx context.Context, guest string, result *agentv1.StepResult) (*homelabv1.Override, error) {
+// remainingPods returns the pods that an incomplete drain has left, or nil if their Node is dead.
+func (c *Cordons) remainingPods(ctx context.Context, guest string, result *agentv1.StepResult) (*homelabv1.Override, error) {
 	if named := result.GetLearned().GetStayed(); named != nil {
 		return named, nil
 	}

@@ -47,9 +47,9 @@ func (c *creator) allAgents(can func(*homelabv1.Observation) bool) bool {
 	})
 }
 
-// prepare stores the record of a guest before its VM is created, and returns it. Every further attempt then creates the
+// storeGuestRecord stores the record of a guest before its VM is created, and returns it. Every further attempt then creates the
 // same VM, and never a second one.
-func (c *creator) prepare(ctx context.Context, s *homelabv1.Step, b records.StepInput) (records.Guest, error) {
+func (c *creator) storeGuestRecord(ctx context.Context, s *homelabv1.Step, b records.StepInput) (records.Guest, error) {
 	g := c.run.sp.Guests[s.GetGuest()]
 	old := c.guests.get(s.GetGuest())
 	if g == nil {
@@ -73,7 +73,7 @@ func (c *creator) prepare(ctx context.Context, s *homelabv1.Step, b records.Step
 		b.VM.Replaces = lost.UUID
 	}
 
-	rec, err := c.guests.begin(ctx, s, b)
+	rec, err := c.guests.recordStepStart(ctx, s, b)
 	if err != nil {
 		return rec, err
 	}
@@ -99,10 +99,10 @@ func (c *creator) getsOwnNetworkData(g *spec.Guest, rec records.Guest) bool {
 	return isNew || hadIt || c.run.state.Request.Op.Recreates() || c.run.sp.CannotRename(g)
 }
 
-// fill adds the images, and leaves out the data disks that a later step attaches. A recreated VM keeps the settings
+// fillWant adds the images, and leaves out the data disks that a later step attaches. A recreated VM keeps the settings
 // that people made in Proxmox, except disks: the disks of the Spec are moved, and a VM with other disks is only
 // recreated when a person names it.
-func (c *creator) fill(s *homelabv1.Step, rec records.Guest, want *homelabv1.GuestWant) error {
+func (c *creator) fillWant(s *homelabv1.Step, rec records.Guest, want *homelabv1.GuestWant) error {
 	h := want.GetHardware()
 	h.DataDisks = slices.DeleteFunc(h.GetDataDisks(), func(disk *homelabv1.Disk) bool { return slices.Contains(s.GetSlots(), disk.GetSlot()) })
 	if (c.run.Recreates(s.GetGuest()) || rec.Recreating) && rec.Found != nil {

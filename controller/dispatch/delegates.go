@@ -20,9 +20,9 @@ type delegates struct {
 	members   lockedMap[*homelabv1.MemberRef] // by step: the guest's Node and etcd member before the first attempt
 }
 
-// fill adds the server, and the guest's Node and etcd member. Every attempt names those of the first attempt, which
+// fillRequest adds the server, and the guest's Node and etcd member. Every attempt names those of the first attempt, which
 // may have removed a part of them.
-func (d *delegates) fill(ctx context.Context, s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest) error {
+func (d *delegates) fillRequest(ctx context.Context, s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest) error {
 	rec, ok := d.guests.lookup(s.GetThrough())
 	if !ok || rec.Host != s.GetHost() {
 		return errdefs.Errorf(errdefs.ErrRefused, "%s needs server %q on %s, which is unknown", s.GetId(), s.GetThrough(), s.GetHost())
@@ -33,7 +33,7 @@ func (d *delegates) fill(ctx context.Context, s *homelabv1.Step, w fleet.State, 
 	}
 
 	if action.Of(s.GetAction()).Subject == action.Etcd {
-		return d.snapshots.fill(ctx, s, req)
+		return d.snapshots.fillRequest(ctx, s, req)
 	}
 	if s.GetAction() == homelabv1.Action_ACTION_VERIFY_CLUSTER {
 		req.Through.Verify = d.run.sp.K3s.Verify

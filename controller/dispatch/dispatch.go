@@ -122,5 +122,5 @@ const stepAttempts = 4
 // ShouldRetry reports whether a step is sent again after that many attempts. A fetch may take more attempts than
 // other steps, because sources and peers come and go.
 func (d *Dispatcher) ShouldRetry(s *homelabv1.Step, attempts int) bool {
-	return attempts < stepAttempts || d.Fetches.progresses(s)
+	return attempts < stepAttempts || d.Fetches.isProgressing(s)
 }

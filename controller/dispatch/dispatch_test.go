@@ -75,5 +75,5 @@ func TestSnapshotBeforeAnUpgradeIsNotSoughtOnUnreachableHosts(t *testing.T) {
 	r.emit = func(e *homelabv1.Event) { t.Errorf("event = %v, want none", e) }
 
 	sn := &snapshots{run: r}
-	sn.noteWayBack(t.Context(), &homelabv1.Step{}, "cluster")
+	sn.notePreUpgradeSnapshot(t.Context(), &homelabv1.Step{}, "cluster")
 }

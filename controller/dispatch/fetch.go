@@ -49,10 +49,10 @@ func imageKey(s *homelabv1.Step) string {
 	return key
 }
 
-// fill adds the peers from which a host gets an image, and whether it may download from the source.
-func (f *Fetches) fill(ctx context.Context, s *homelabv1.Step, image *spec.Image, req *agentv1.RunRequest) error {
-	t := f.transfers.get(imageKey(s), func() *transfer { return f.begin(s, image) })
-	role, err := t.join(ctx, s.GetHost(), f.run.stopped, func(ctx context.Context) (records.Image, error) { return f.resolve(ctx, s.GetHost(), image) })
+// fillRequest adds the peers from which a host gets an image, and whether it may download from the source.
+func (f *Fetches) fillRequest(ctx context.Context, s *homelabv1.Step, image *spec.Image, req *agentv1.RunRequest) error {
+	t := f.transfers.getOrCreate(imageKey(s), func() *transfer { return f.newTransfer(s, image) })
+	role, err := t.join(ctx, s.GetHost(), f.run.stopped, func(ctx context.Context) (records.Image, error) { return f.resolveDigest(ctx, s.GetHost(), image) })
 	if err != nil {
 		return err
 	}
@@ -69,13 +69,13 @@ func (f *Fetches) fill(ctx context.Context, s *homelabv1.Step, image *spec.Image
 
 	req.Image = src
 	req.Wan = role.wan
-	req.ImagePeers = f.run.peers(role.peers)
+	req.ImagePeers = f.run.imagePeers(role.peers)
 	req.Needs, req.DiskBytes = storageNeeds(f.run, s, role.digest)
 	return nil
 }
 
-// begin returns a new transfer for a step's image.
-func (f *Fetches) begin(s *homelabv1.Step, image *spec.Image) *transfer {
+// newTransfer returns a new transfer for a step's image.
+func (f *Fetches) newTransfer(s *homelabv1.Step, image *spec.Image) *transfer {
 	r := f.run
 	digest := r.fleet.Desired(r.sp, r.state).Present(image)
 	before := ""
@@ -139,9 +139,9 @@ func (f *Fetches) bytesReceived(ctx context.Context, hosts []string, t *transfer
 	return received
 }
 
-// resolve has a host look up the digest of an image in its checksum list.
-func (f *Fetches) resolve(ctx context.Context, host string, image *spec.Image) (records.Image, error) {
-	client, err := f.run.agent(host)
+// resolveDigest has a host look up the digest of an image in its checksum list.
+func (f *Fetches) resolveDigest(ctx context.Context, host string, image *spec.Image) (records.Image, error) {
+	client, err := f.run.agentClient(host)
 	if err != nil {
 		return records.Image{}, err
 	}
@@ -171,7 +171,7 @@ func storageNeeds(r *run, s *homelabv1.Step, digest records.Image) (needs []*age
 
 		g := r.sp.Guests[step.GetGuest()]
 		makesTemplate := action.Of(step.GetAction()).Subject == action.Image && slices.Contains(step.GetAfter(), s.GetId())
-		addsGuest := creates(step) && step.GetImage() == s.GetImage() && !r.Recreates(step.GetGuest())
+		addsGuest := isCreateStep(step) && step.GetImage() == s.GetImage() && !r.Recreates(step.GetGuest())
 		switch {
 		case makesTemplate:
 			needs = append(needs, &agentv1.StorageNeed{Storage: disks, Bytes: digest.VirtualBytes, What: "a template"})
@@ -195,8 +195,8 @@ func storageNeeds(r *run, s *homelabv1.Step, digest records.Image) (needs []*age
 	return needs, disk
 }
 
-// record stores the file that a fetch brought, before other hosts are told to copy it.
-func (f *Fetches) record(ctx context.Context, s *homelabv1.Step, l *agentv1.Learned) error {
+// recordFetchedImage stores the file that a fetch brought, before other hosts are told to copy it.
+func (f *Fetches) recordFetchedImage(ctx context.Context, s *homelabv1.Step, l *agentv1.Learned) error {
 	digest := l.GetImageSha256()
 	key := imageKey(s)
 	if digest == "" || key == "" {
@@ -209,7 +209,7 @@ func (f *Fetches) record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lear
 	f.images.fetched.set(s.GetHost()+"/"+key, digest)
 
 	image := r.sp.Images[s.GetImage()]
-	t := f.transfers.of(key)
+	t := f.transfers.lookup(key)
 	if image == nil || t == nil {
 		return nil
 	}
@@ -238,7 +238,7 @@ func (f *Fetches) record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lear
 			Step: s.GetId(), Host: s.GetHost(), Text: text, WaysOut: ways,
 		})
 	}
-	t.arrived(s.GetHost(), rec)
+	t.markComplete(s.GetHost(), rec)
 	return nil
 }
 
@@ -256,7 +256,7 @@ func resolvedText(name, old, now string) remediation.Text {
 
 // AttemptFailed notes that an attempt of a fetch failed, so that another host may download from the source.
 func (f *Fetches) AttemptFailed(ctx context.Context, s *homelabv1.Step, cause error) {
-	t := f.transfers.of(imageKey(s))
+	t := f.transfers.lookup(imageKey(s))
 	host := s.GetHost()
 	if t == nil {
 		return
@@ -272,8 +272,8 @@ func (f *Fetches) AttemptFailed(ctx context.Context, s *homelabv1.Step, cause er
 
 // StepEnded takes the step's host out of the transfer, whatever the result was.
 func (f *Fetches) StepEnded(s *homelabv1.Step) {
-	if t := f.transfers.of(imageKey(s)); t != nil {
-		t.leave(s.GetHost())
+	if t := f.transfers.lookup(imageKey(s)); t != nil {
+		t.removeHost(s.GetHost())
 	}
 }
 
@@ -287,13 +287,13 @@ func (f *Fetches) NoteEvent(e *homelabv1.Event) {
 	if e.GetImageFault() == "" {
 		return
 	}
-	if t := f.transfers.of(key); t != nil {
+	if t := f.transfers.lookup(key); t != nil {
 		t.sourceFailed(e.GetHost(), e.GetImageFault())
 	}
 }
 
-// progresses reports whether a fetch received data recently, or waits for another host that downloads the image.
-func (f *Fetches) progresses(s *homelabv1.Step) bool {
-	t := f.transfers.of(imageKey(s))
+// isProgressing reports whether a fetch received data recently, or waits for another host that downloads the image.
+func (f *Fetches) isProgressing(s *homelabv1.Step) bool {
+	t := f.transfers.lookup(imageKey(s))
 	return t != nil && (t.hasOtherReader(s.GetHost()) || f.run.fleet.Now().Sub(f.transfers.progressed.get(s.GetId())) < stallTimeout)
 }

@@ -24,8 +24,8 @@ func (g *guestRecords) lookup(name string) (records.Guest, bool) { return g.byNa
 
 func (g *guestRecords) all() map[string]records.Guest { return g.byName.clone() }
 
-// begin stores what must be known before a step is sent, and returns the guest's record.
-func (g *guestRecords) begin(ctx context.Context, s *homelabv1.Step, b records.StepInput) (records.Guest, error) {
+// recordStepStart stores what must be known before a step is sent, and returns the guest's record.
+func (g *guestRecords) recordStepStart(ctx context.Context, s *homelabv1.Step, b records.StepInput) (records.Guest, error) {
 	writes, err := g.run.Begin(s, g.lookup, b)
 	if err == nil {
 		err = g.write(ctx, writes...)

@@ -142,7 +142,7 @@ func (im *images) fillGuest(s *homelabv1.Step, rec records.Guest, want *homelabv
 // checks that it can create the guest before it destroys anything. These images may differ from those of the Spec.
 func (im *images) fillNextGeneration(s *homelabv1.Step, rec records.Guest, want *homelabv1.GuestWant) error {
 	i := slices.IndexFunc(im.run.steps, func(o *homelabv1.Step) bool {
-		return creates(o) && o.GetGuest() == s.GetGuest() && o.GetHost() == s.GetHost()
+		return isCreateStep(o) && o.GetGuest() == s.GetGuest() && o.GetHost() == s.GetHost()
 	})
 	g := im.run.sp.Guests[s.GetGuest()]
 	if i < 0 || g == nil {

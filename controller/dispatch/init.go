@@ -30,9 +30,9 @@ func (f *founder) fillInit(ctx context.Context, s *homelabv1.Step, req *agentv1.
 		if err != nil {
 			return err
 		}
-		want, seen := f.run.inputs(w)
+		want, seen := f.run.plannerInputs(w)
 		if why := plan.InitBlocked(want, seen, f.progress.newGuests(), f.run.fleet.Now()); why != "" {
-			return f.run.doubtIfSilent(w, errdefs.Errorf(errdefs.ErrRefused, "the cluster was not created: %s", why))
+			return f.run.unknownIfUnreachable(w, errdefs.Errorf(errdefs.ErrRefused, "the cluster was not created: %s", why))
 		}
 		f.checked = true
 	}
@@ -43,7 +43,7 @@ func (f *founder) fillInit(ctx context.Context, s *homelabv1.Step, req *agentv1.
 	}
 	want.ClusterInit = true
 	req.K3S = want
-	return f.cluster.begin(ctx, s.GetGuest())
+	return f.cluster.recordClusterInit(ctx, s.GetGuest())
 }
 
 // fillRestore is fillInit with the data of an etcd snapshot.
@@ -51,7 +51,7 @@ func (f *founder) fillRestore(ctx context.Context, s *homelabv1.Step, req *agent
 	from := f.cluster.get().GetRestoration()
 	req.Restoration = from.GetId()
 	req.Snapshot = snapshotRef(from.GetSnapshot())
-	req.ImagePeers = f.run.peers(from.GetHosts())
+	req.ImagePeers = f.run.imagePeers(from.GetHosts())
 
 	token, err := f.findSavedAgentToken(ctx)
 	if err != nil {

@@ -27,8 +27,8 @@ type joiner struct {
 	manifests *manifests
 }
 
-// fill adds the guest's k3s settings, the server to join through, and the token.
-func (j *joiner) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
+// fillRequest adds the guest's k3s settings, the server to join through, and the token.
+func (j *joiner) fillRequest(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
 	want, err := k3sWant(j.run.sp, j.guests.all(), s.GetGuest(), j.cluster.get())
 	if err != nil {
 		return err
@@ -46,8 +46,8 @@ func (j *joiner) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRe
 	if err := j.fillServer(ctx, s, req); err != nil {
 		return err
 	}
-	j.manifests.withhold(s.GetGuest(), want)
-	return j.admit(ctx, req)
+	j.manifests.withholdDeletingManifests(s.GetGuest(), want)
+	return j.deleteOldNodePassword(ctx, req)
 }
 
 // withoutDeleted removes the addresses of the servers that left the Spec and have no VM after this run. A k3s agent keeps
@@ -80,7 +80,7 @@ func (j *joiner) fillServer(ctx context.Context, s *homelabv1.Step, req *agentv1
 	if err != nil {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "join token: %w", err)
 	}
-	if err := j.cluster.verify(ctx, server, token.CAHash); err != nil {
+	if err := j.cluster.checkSameCluster(ctx, server, token.CAHash); err != nil {
 		return err
 	}
 

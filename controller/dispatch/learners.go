@@ -27,12 +27,12 @@ type Learners struct {
 // RemoveAfterFailedJoin removes the member that the failed join of a server left. It tries each healthy server once,
 // and ignores other steps.
 func (l *Learners) RemoveAfterFailedJoin(ctx context.Context, s *homelabv1.Step) error {
-	if g := l.run.sp.Guests[s.GetGuest()]; !joins(s) || g == nil || !g.IsServer() {
+	if g := l.run.sp.Guests[s.GetGuest()]; !isJoinStep(s) || g == nil || !g.IsServer() {
 		return nil
 	}
 	var errs []error
-	for _, sv := range l.servers.healthy(s.GetGuest()) {
-		err := l.remove(ctx, s.GetGuest(), sv)
+	for _, sv := range l.servers.healthyExcept(s.GetGuest()) {
+		err := l.removeLearner(ctx, s.GetGuest(), sv)
 		if err == nil {
 			return nil
 		}
@@ -47,7 +47,7 @@ func (l *Learners) removeStale(ctx context.Context, s *homelabv1.Step, through f
 		return nil
 	}
 	l.handled.set(s.GetGuest(), true)
-	return l.remove(ctx, s.GetGuest(), through)
+	return l.removeLearner(ctx, s.GetGuest(), through)
 }
 
 // hasStale reports whether a guest has a learner, or a member that never started, without a running k3s behind it.
@@ -65,9 +65,9 @@ func (l *Learners) hasStale(guest string) bool {
 	return l.progress.created.get(guest) || look.GetK3S().GetServerActive().GetTruth() == homelabv1.Truth_TRUTH_NO
 }
 
-// remove has the host of a healthy server remove the guest's learner, or its member that never started. The agent
+// removeLearner has the host of a healthy server remove the guest's learner, or its member that never started. The agent
 // never removes a voter.
-func (l *Learners) remove(ctx context.Context, guest string, through fleet.Server) error {
+func (l *Learners) removeLearner(ctx context.Context, guest string, through fleet.Server) error {
 	r := l.run
 	rec := l.guests.get(guest)
 	host := through.Record.Host

@@ -15,9 +15,9 @@ type manifests struct {
 	serverUpdated atomic.Bool         // a server got the manifests of the Spec in this run
 }
 
-// withhold removes from want the manifests that would delete objects. The server gets them with its next update.
+// withholdDeletingManifests removes from want the manifests that would delete objects. The server gets them with its next update.
 // Once this run has updated a server, that update has dealt with the objects, and nothing is withheld.
-func (m *manifests) withhold(guest string, want *homelabv1.K3SWant) {
+func (m *manifests) withholdDeletingManifests(guest string, want *homelabv1.K3SWant) {
 	if !slices.ContainsFunc(want.GetFiles(), func(f *homelabv1.K3SFile) bool { return k3s.IsManifest(f.GetPath()) }) {
 		return
 	}

@@ -22,22 +22,22 @@ type Nodes struct {
 	servers *servers
 }
 
-func (n *Nodes) member(guest string) *spec.Member {
+func (n *Nodes) k3sNode(guest string) *spec.Member {
 	if g := n.run.sp.Guests[guest]; g != nil {
 		return g.K3s
 	}
 	return nil
 }
 
-// remember stores the settings of the Node that a leave is about to delete.
-func (n *Nodes) remember(ctx context.Context, req *agentv1.RunRequest, w fleet.State) error {
+// storeNodeSettings stores the settings of the Node that a leave is about to delete.
+func (n *Nodes) storeNodeSettings(ctx context.Context, req *agentv1.RunRequest, w fleet.State) error {
 	guest := req.GetStep().GetGuest()
 	rec, known := n.guests.lookup(guest)
 	if !known {
 		return nil
 	}
 	node := n.run.assess(w).Cluster.Node(req.GetMember().GetNode())
-	return n.guests.write(ctx, records.NodeRemembered(guest, rec.NextNode(node, n.member(guest))))
+	return n.guests.write(ctx, records.NodeRemembered(guest, rec.NextNode(node, n.k3sNode(guest))))
 }
 
 // taintsUntilRestored returns the taints with which a guest's Node registers.
@@ -71,7 +71,7 @@ func (n *Nodes) Restore(ctx context.Context, s *homelabv1.Step) error {
 	}
 
 	if rec.NodeLacksSettings(node) {
-		req := restoreRequest(node, rec.NextNode(node, n.member(guest)))
+		req := restoreRequest(node, rec.NextNode(node, n.k3sNode(guest)))
 		if err := n.servers.runFor(ctx, s, req); err != nil {
 			return fmt.Errorf("node %s stays unschedulable until its earlier labels and taints are restored: %w", node.GetName(), err)
 		}

@@ -14,11 +14,11 @@ import (
 // passwordTimeout bounds the reading of a guest's Node password.
 const passwordTimeout = 30 * time.Second
 
-// admit deletes the password that an earlier VM of a new node has left in the cluster. A cluster that this run has created has
+// deleteOldNodePassword deletes the password that an earlier VM of a new node has left in the cluster. A cluster that this run has created has
 // none, and one that was created elsewhere may have no server of ours.
-func (j *joiner) admit(ctx context.Context, join *agentv1.RunRequest) error {
+func (j *joiner) deleteOldNodePassword(ctx context.Context, join *agentv1.RunRequest) error {
 	s := join.GetStep()
-	if j.guests.get(s.GetGuest()).Lifecycle().Membership == records.Member || j.run.createsCluster() || len(j.servers.healthy(s.GetGuest())) == 0 {
+	if j.guests.get(s.GetGuest()).Lifecycle().Membership == records.Member || j.run.createsCluster() || len(j.servers.healthyExcept(s.GetGuest())) == 0 {
 		return nil
 	}
 	password, err := j.nodePassword(ctx, join)
@@ -34,7 +34,7 @@ func (j *joiner) admit(ctx context.Context, join *agentv1.RunRequest) error {
 
 // nodePassword returns the password that is on the guest's disk, if any.
 func (j *joiner) nodePassword(ctx context.Context, join *agentv1.RunRequest) ([]byte, error) {
-	agent, err := j.run.agent(join.GetStep().GetHost())
+	agent, err := j.run.agentClient(join.GetStep().GetHost())
 	if err != nil {
 		return nil, err
 	}

@@ -26,12 +26,12 @@ type preflight struct {
 	passed   lockedMap[bool] // by step
 }
 
-// check returns the state on which it allowed the step. If it can say neither yes nor no, it returns an unknown error.
+// checkStep returns the state on which it allowed the step. If it can say neither yes nor no, it returns an unknown error.
 //
 // A step that stops k3s is checked before each attempt, because the guest may have recovered or become necessary.
 // Other steps are checked once: a second check would only find the effects of the first attempt. The agent compares
 // identities on every attempt.
-func (p *preflight) check(ctx context.Context, s *homelabv1.Step) (fleet.State, error) {
+func (p *preflight) checkStep(ctx context.Context, s *homelabv1.Step) (fleet.State, error) {
 	retry := p.passed.get(s.GetId())
 	info := action.Of(s.GetAction())
 	checkedOnce := retry && !info.StopsK3s
@@ -52,7 +52,7 @@ func (p *preflight) check(ctx context.Context, s *homelabv1.Step) (fleet.State, 
 	if retry {
 		allowed = plan.AllowedAgain
 	}
-	want, seen := p.run.inputs(w)
+	want, seen := p.run.plannerInputs(w)
 	if action.Interrupts(s) && !s.GetSafety().GetUrgent() {
 		if want.Inspection, err = p.inspect(ctx); err != nil {
 			return fleet.State{}, err
@@ -64,7 +64,7 @@ func (p *preflight) check(ctx context.Context, s *homelabv1.Step) (fleet.State, 
 		err = p.checkQuorum(ctx, s, w)
 	}
 	if err != nil {
-		return fleet.State{}, p.run.doubtIfSilent(w, err)
+		return fleet.State{}, p.run.unknownIfUnreachable(w, err)
 	}
 
 	p.passed.set(s.GetId(), true)
@@ -92,7 +92,7 @@ func (p *preflight) checkLoss(s *homelabv1.Step, w fleet.State) error {
 		return nil
 	}
 	moved := p.run.StepOf(s.GetGuest(), homelabv1.Action_ACTION_DETACH).GetSlots()
-	want, seen := p.run.inputs(w)
+	want, seen := p.run.plannerInputs(w)
 	return RequireYes(plan.LosesAsPlanned(want, seen, destroy, moved, p.run.fleet.Now()))
 }
 
@@ -160,7 +160,7 @@ func (p *preflight) askMayLeave(ctx context.Context, server records.Guest, membe
 	if err != nil {
 		return nil, err
 	}
-	client, err := p.run.agent(server.Host)
+	client, err := p.run.agentClient(server.Host)
 	if err != nil {
 		return nil, err
 	}

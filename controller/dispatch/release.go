@@ -51,7 +51,7 @@ type guestSupply struct {
 
 func newRelease(r *run, guests *guestRecords, files *releaseFiles) *Release {
 	rel := &Release{run: r, guests: guests, files: files, hosts: map[string]*hostSupply{}, members: map[string]*guestSupply{}, cancel: func() {}}
-	if !files.wanted() {
+	if !files.isAnyWanted() {
 		return rel
 	}
 	rel.offersImages = files.offersImages()
@@ -75,7 +75,7 @@ func newRelease(r *run, guests *guestRecords, files *releaseFiles) *Release {
 			rel.hosts[s.GetHost()] = &hostSupply{name: s.GetHost(), step: s.GetId(), done: make(chan struct{})}
 		}
 		g := &guestSupply{host: rel.hosts[s.GetHost()], booted: make(chan struct{})}
-		if joins(s) && has(homelabv1.Action_ACTION_BOOT) {
+		if isJoinStep(s) && has(homelabv1.Action_ACTION_BOOT) {
 			g.staged = make(chan struct{})
 		}
 		rel.members[s.GetGuest()] = g
@@ -88,14 +88,14 @@ func newRelease(r *run, guests *guestRecords, files *releaseFiles) *Release {
 func installsK3s(r *run, s *homelabv1.Step, has func(homelabv1.Action) bool) bool {
 	g := r.sp.Guests[s.GetGuest()]
 	if s.GetAction() != homelabv1.Action_ACTION_JOIN || g == nil {
-		return joins(s) || s.GetAction() == homelabv1.Action_ACTION_CHECK
+		return isJoinStep(s) || s.GetAction() == homelabv1.Action_ACTION_CHECK
 	}
 	isNew := r.state.Guests[g.Name].Lifecycle().Membership != records.Member && r.cluster.Node(g.NodeName()) == nil
 	return isNew || slices.ContainsFunc([]homelabv1.Action{homelabv1.Action_ACTION_CREATE, homelabv1.Action_ACTION_CLEAN, homelabv1.Action_ACTION_LEAVE}, has)
 }
 
-// begin starts the work, the first time that it is called. The work ends with Close, not with ctx.
-func (r *Release) begin(ctx context.Context) {
+// startOnce starts the work, the first time that it is called. The work ends with Close, not with ctx.
+func (r *Release) startOnce(ctx context.Context) {
 	r.begun.Do(func() {
 		ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		r.cancel = cancel
@@ -117,23 +117,23 @@ func (r *Release) Close() {
 	r.working.Wait()
 }
 
-// await waits until a step can install k3s, and returns the files that its host has for it. The work begins with the
+// waitForFiles waits until a step can install k3s, and returns the files that its host has for it. The work begins with the
 // first step that is not on an image, so that the release does not take the line from the image that the VMs wait for.
-func (r *Release) await(ctx context.Context, s *homelabv1.Step) (*homelabv1.K3SRelease, error) {
-	if action.Of(s.GetAction()).Subject == action.Image || !r.files.wanted() {
+func (r *Release) waitForFiles(ctx context.Context, s *homelabv1.Step) (*homelabv1.K3SRelease, error) {
+	if action.Of(s.GetAction()).Subject == action.Image || !r.files.isAnyWanted() {
 		return nil, nil //nolint:nilnil // the step needs no release
 	}
 
-	r.begin(ctx)
+	r.startOnce(ctx)
 	g := r.members[s.GetGuest()]
 	needs := []homelabv1.Action{homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_UPDATE, homelabv1.Action_ACTION_SAVE}
-	needsRelease := joins(s) || slices.Contains(needs, s.GetAction())
+	needsRelease := isJoinStep(s) || slices.Contains(needs, s.GetAction())
 	if g == nil || !needsRelease {
-		return r.files.cached(s.GetHost()), nil
+		return r.files.cachedFiles(s.GetHost()), nil
 	}
 
 	done := g.host.done
-	if joins(s) && g.staged != nil {
+	if isJoinStep(s) && g.staged != nil {
 		r.noteBooted(s.GetGuest()) // in case its boot comes later in the plan
 		done = g.staged
 	}
@@ -161,15 +161,15 @@ func (r *Release) noteBooted(guest string) {
 func (r *Release) supplyHost(ctx context.Context, h *hostSupply) {
 	defer close(h.done)
 	version := r.run.sp.K3s.Version
-	emit := r.forward(h, func(s *homelabv1.Step) bool { return s.GetHost() == h.name })
+	emit := r.eventForwarder(h, func(s *homelabv1.Step) bool { return s.GetHost() == h.name })
 
-	binary, binaryErr := r.files.fetch(ctx, h.name, binaryFile, emit)
+	binary, binaryErr := r.files.fetchFile(ctx, h.name, binaryFile, emit)
 	if errors.As(binaryErr, new(wrongChecksum)) {
 		h.err = errdefs.Errorf(errdefs.ErrRefused, "k3s %s does not match its published checksum, so no guest gets it: %v\n%s", version, binaryErr, sourceHint)
 		return
 	}
 
-	images, err := r.files.fetch(ctx, h.name, imagesFile, emit)
+	images, err := r.files.fetchFile(ctx, h.name, imagesFile, emit)
 	if err != nil {
 		h.err = errdefs.Errorf(errdefs.ErrRefused, "the host cannot download the images of k3s %s (k3s.source.images): %v\n%s", version, err, sourceHint)
 		return
@@ -179,10 +179,10 @@ func (r *Release) supplyHost(ctx context.Context, h *hostSupply) {
 	switch {
 	case binaryErr == nil:
 		// After an error, the agent reads the script from its source, and reports what is wrong with it.
-		h.release.ScriptSha256, _ = r.files.fetch(ctx, h.name, scriptFile, emit)
+		h.release.ScriptSha256, _ = r.files.fetchFile(ctx, h.name, scriptFile, emit)
 		h.release.OptionalImagesSha256 = r.fetchOptionalImages(ctx, h, emit)
 	case ctx.Err() == nil:
-		r.warn(h, fmt.Sprintf("a host cannot download k3s %s, so its nodes download it directly: %v", version, binaryErr))
+		r.warnOnce(h, fmt.Sprintf("a host cannot download k3s %s, so its nodes download it directly: %v", version, binaryErr))
 	}
 }
 
@@ -191,9 +191,9 @@ func (r *Release) fetchOptionalImages(ctx context.Context, h *hostSupply, emit f
 	if !r.offersImages {
 		return ""
 	}
-	digest, err := r.files.fetch(ctx, h.name, optionalImagesFile, emit)
+	digest, err := r.files.fetchFile(ctx, h.name, optionalImagesFile, emit)
 	if err != nil && ctx.Err() == nil {
-		r.warn(h, fmt.Sprintf("a host cannot download the container images of k3s, so its nodes pull them directly: %v", err))
+		r.warnOnce(h, fmt.Sprintf("a host cannot download the container images of k3s, so its nodes pull them directly: %v", err))
 	}
 	return digest
 }
@@ -216,16 +216,16 @@ func (r *Release) supplyGuest(ctx context.Context, guest string, g *guestSupply)
 		return
 	}
 
-	req := r.files.request(h.name, "into:"+guest)
+	req := r.files.fetchRequest(h.name, "into:"+guest)
 	req.Want = want
 	req.K3S.Release = h.release
 	// The join repeats a copy that failed, and reports its error.
-	_, _ = r.files.send(ctx, req, r.forward(h, func(s *homelabv1.Step) bool { return s.GetGuest() == guest }))
+	_, _ = r.files.sendRequest(ctx, req, r.eventForwarder(h, func(s *homelabv1.Step) bool { return s.GetGuest() == guest }))
 }
 
-// forward returns a receiver for the events of a host's work. It reports them as events of steps of the plan, because
+// eventForwarder returns a receiver for the events of a host's work. It reports them as events of steps of the plan, because
 // hlctl knows no other steps. Progress goes to the waiting steps that it concerns.
-func (r *Release) forward(h *hostSupply, concerns func(*homelabv1.Step) bool) func(*homelabv1.Event) {
+func (r *Release) eventForwarder(h *hostSupply, concerns func(*homelabv1.Step) bool) func(*homelabv1.Event) {
 	return func(e *homelabv1.Event) {
 		if e.GetKind() != homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS {
 			e.Step = h.step
@@ -242,8 +242,8 @@ func (r *Release) forward(h *hostSupply, concerns func(*homelabv1.Step) bool) fu
 	}
 }
 
-// warn sends a warning, unless another host has had the same.
-func (r *Release) warn(h *hostSupply, text string) {
+// warnOnce sends a warning, unless another host has had the same.
+func (r *Release) warnOnce(h *hostSupply, text string) {
 	if _, said := r.warned.LoadOrStore(text, true); !said {
 		r.run.emit(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "warning", Step: h.step, Host: h.name, Text: text})
 	}

@@ -69,9 +69,9 @@ func TestOnlyARunThatInstallsK3sFetchesIt(t *testing.T) {
 	}
 }
 
-func TestTheGuestOfAnOldAgentDownloadsK3sByItself(t *testing.T) {
+func TestGuestOfAnOldAgentDownloadsK3sByItself(t *testing.T) {
 	rel, notes := releaseRun(t, spec.Source{Script: spec.DefaultScript}, nil, homelabv1.Action_ACTION_CHECK)
-	got, err := rel.await(t.Context(), rel.run.steps[0])
+	got, err := rel.waitForFiles(t.Context(), rel.run.steps[0])
 	want := "a host cannot download k3s v1.35.0+k3s1, so its nodes download it directly: the host agent of pve1 is too old; to upgrade it: hlctl hosts upgrade"
 	if err != nil {
 		t.Fatalf("await: %v", err)
@@ -84,11 +84,11 @@ func TestTheGuestOfAnOldAgentDownloadsK3sByItself(t *testing.T) {
 	}
 
 	rel, _ = releaseRun(t, spec.Source{Script: spec.DefaultScript, ReleaseImages: true}, nil, homelabv1.Action_ACTION_CHECK)
-	_, err = rel.await(t.Context(), rel.run.steps[0])
+	_, err = rel.waitForFiles(t.Context(), rel.run.steps[0])
 	expect.Error(t, err, errdefs.ErrRefused, "hlctl hosts upgrade")
 }
 
-func TestAStepThatFetchesNothingGetsTheFilesOfItsHostsArchitecture(t *testing.T) {
+func TestStepThatFetchesNothingGetsTheFilesOfItsHostsArchitecture(t *testing.T) {
 	const folder = "https://github.com/k3s-io/k3s/releases/download/"
 	cache := &homelabv1.K3SCache{Arch: string(k3s.ARM64), Files: []*homelabv1.ImageCopy{
 		{Storage: "v1.34.1+k3s1", Url: "https://get.k3s.io", Sha256: "old script"},
@@ -99,7 +99,7 @@ func TestAStepThatFetchesNothingGetsTheFilesOfItsHostsArchitecture(t *testing.T)
 	}}
 
 	rel, _ := releaseRun(t, spec.Source{Script: spec.DefaultScript, ReleaseImages: true}, cache, homelabv1.Action_ACTION_UPDATE)
-	got, err := rel.await(t.Context(), rel.run.steps[0])
+	got, err := rel.waitForFiles(t.Context(), rel.run.steps[0])
 	if err != nil {
 		t.Fatalf("await: %v", err)
 	}
@@ -109,7 +109,7 @@ func TestAStepThatFetchesNothingGetsTheFilesOfItsHostsArchitecture(t *testing.T)
 	}
 }
 
-func TestANewClusterGetsItsImagesFromTheHostsAndKeepsGettingThem(t *testing.T) {
+func TestNewClusterGetsItsImagesFromTheHostsAndKeepsGettingThem(t *testing.T) {
 	const founding, upgrade = homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_CHECK
 	for _, c := range []struct {
 		name, images, cached string

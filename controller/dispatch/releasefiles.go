@@ -50,8 +50,8 @@ type wrongChecksum string
 
 func (e wrongChecksum) Error() string { return string(e) }
 
-// wanted reports whether the Spec takes any file from a release.
-func (f *releaseFiles) wanted() bool {
+// isAnyWanted reports whether the Spec takes any file from a release.
+func (f *releaseFiles) isAnyWanted() bool {
 	k := f.run.sp.K3s
 	return k != nil && (k.Source.ReleaseBinary() || k.Source.ReleaseImages)
 }
@@ -102,14 +102,14 @@ func (f *releaseFiles) copyOn(host string, src *spec.Image) *homelabv1.ImageCopy
 	return nil
 }
 
-// cached returns the files that a host had when the run began.
-func (f *releaseFiles) cached(host string) *homelabv1.K3SRelease {
+// cachedFiles returns the files that a host had when the run began.
+func (f *releaseFiles) cachedFiles(host string) *homelabv1.K3SRelease {
 	digest := func(file releaseFile) string { return f.copyOn(host, f.source(host, file)).GetSha256() }
 	return &homelabv1.K3SRelease{BinarySha256: digest(binaryFile), ImagesSha256: digest(imagesFile), ScriptSha256: digest(scriptFile)}
 }
 
-// fetch brings a file to a host, and returns its SHA-256. It returns "" for a file that does not come from the internet.
-func (f *releaseFiles) fetch(ctx context.Context, host string, file releaseFile, emit func(*homelabv1.Event)) (string, error) {
+// fetchFile brings a file to a host, and returns its SHA-256. It returns "" for a file that does not come from the internet.
+func (f *releaseFiles) fetchFile(ctx context.Context, host string, file releaseFile, emit func(*homelabv1.Event)) (string, error) {
 	src := f.source(host, file)
 	if src == nil {
 		return "", nil
@@ -118,31 +118,31 @@ func (f *releaseFiles) fetch(ctx context.Context, host string, file releaseFile,
 		return "", errdefs.Errorf(errdefs.ErrUnsupported, "the host agent of %s is too old; %v", host, remediation.UpgradeHosts.To("to upgrade it"))
 	}
 
-	req := f.request(host, src.Name)
+	req := f.fetchRequest(host, src.Name)
 	t, err := f.transferOf(ctx, src, imageKey(req.GetStep()))
 	if err != nil {
 		return "", err
 	}
-	defer t.leave(host)
+	defer t.removeHost(host)
 
 	for attempts := 1; ; attempts++ {
-		digest, err := f.attempt(ctx, t, req, emit)
+		digest, err := f.fetchOnce(ctx, t, req, emit)
 		temporary := errors.Is(err, errdefs.ErrUnavailable) || errors.Is(err, errdefs.ErrBusy)
 		switch wrong, found := f.wrongs.lookup(src.Name); {
 		case err == nil:
 			return digest, nil
 		case found:
 			return "", wrongChecksum(wrong)
-		case t.faulty() || !temporary:
+		case t.isSourceFaulty() || !temporary:
 			return "", err
-		case attempts >= stepAttempts && !f.fetches.progresses(req.GetStep()), !f.awaitHost(ctx, t, host):
+		case attempts >= stepAttempts && !f.fetches.isProgressing(req.GetStep()), !f.awaitHost(ctx, t, host):
 			return "", fmt.Errorf("%s: %w", host, err)
 		}
 	}
 }
 
-// attempt has a host fetch a file once, in the role that the transfer gives it.
-func (f *releaseFiles) attempt(ctx context.Context, t *transfer, req *agentv1.RunRequest, emit func(*homelabv1.Event)) (string, error) {
+// fetchOnce has a host fetch a file once, in the role that the transfer gives it.
+func (f *releaseFiles) fetchOnce(ctx context.Context, t *transfer, req *agentv1.RunRequest, emit func(*homelabv1.Event)) (string, error) {
 	host := req.GetStep().GetHost()
 	name := t.image.Name
 	role, err := t.join(ctx, host, f.run.stopped, nil)
@@ -152,10 +152,10 @@ func (f *releaseFiles) attempt(ctx context.Context, t *transfer, req *agentv1.Ru
 
 	req.Image = fleet.ImageSource(t.image, role.digest)
 	req.Wan = role.wan
-	req.ImagePeers = f.run.peers(role.peers)
+	req.ImagePeers = f.run.imagePeers(role.peers)
 	req.Image.Type = homelabv1.ImageType_IMAGE_TYPE_K3S
 
-	result, err := f.send(ctx, req, func(e *homelabv1.Event) {
+	result, err := f.sendRequest(ctx, req, func(e *homelabv1.Event) {
 		if e.GetImageFault() != "" {
 			f.wrongs.set(name, e.GetImageFault())
 		}
@@ -171,7 +171,7 @@ func (f *releaseFiles) attempt(ctx context.Context, t *transfer, req *agentv1.Ru
 	}
 
 	got := result.GetLearned().GetImage()
-	t.arrived(host, digestOf(got))
+	t.markComplete(host, digestOf(got))
 	return got.GetSha256(), nil
 }
 
@@ -193,15 +193,15 @@ func (f *releaseFiles) awaitHost(ctx context.Context, t *transfer, host string) 
 func (f *releaseFiles) transferOf(ctx context.Context, src *spec.Image, key string) (*transfer, error) {
 	f.mu.Lock()
 	if f.begun[src.Name] == nil {
-		f.begun[src.Name] = sync.OnceValues(func() (*transfer, error) { return f.begin(ctx, src, key) })
+		f.begun[src.Name] = sync.OnceValues(func() (*transfer, error) { return f.newTransfer(ctx, src, key) })
 	}
 	get := f.begun[src.Name]
 	f.mu.Unlock()
 	return get()
 }
 
-// begin returns a new transfer. If any host has the file, its digest holds, and nothing is read from the internet.
-func (f *releaseFiles) begin(ctx context.Context, src *spec.Image, key string) (t *transfer, err error) {
+// newTransfer returns a new transfer. If any host has the file, its digest holds, and nothing is read from the internet.
+func (f *releaseFiles) newTransfer(ctx context.Context, src *spec.Image, key string) (t *transfer, err error) {
 	var digest records.Image
 	var answering, whole []string
 	for _, host := range f.run.sp.HostNames() {
@@ -216,7 +216,7 @@ func (f *releaseFiles) begin(ctx context.Context, src *spec.Image, key string) (
 	}
 
 	if len(whole) == 0 && src.Checksums != "" {
-		if digest, err = f.resolve(ctx, answering, src); err != nil {
+		if digest, err = f.resolveDigest(ctx, answering, src); err != nil {
 			return nil, err
 		}
 	}
@@ -227,15 +227,15 @@ func (f *releaseFiles) begin(ctx context.Context, src *spec.Image, key string) (
 	t.received = func(ctx context.Context, hosts []string) map[string]int64 {
 		return f.fetches.bytesReceived(ctx, hosts, t)
 	}
-	return f.fetches.transfers.get(key, func() *transfer { return t }), nil
+	return f.fetches.transfers.getOrCreate(key, func() *transfer { return t }), nil
 }
 
 // resolvers is the most hosts that read a release's checksums at once.
 const resolvers = 8
 
-// resolve returns a file's digest from the first host that can read the checksums. The hosts try at once, so that
+// resolveDigest returns a file's digest from the first host that can read the checksums. The hosts try at once, so that
 // hosts without internet delay their guests by one timeout, and not by one each.
-func (f *releaseFiles) resolve(ctx context.Context, hosts []string, src *spec.Image) (records.Image, error) {
+func (f *releaseFiles) resolveDigest(ctx context.Context, hosts []string, src *spec.Image) (records.Image, error) {
 	type answer struct {
 		digest records.Image
 		err    error
@@ -247,7 +247,7 @@ func (f *releaseFiles) resolve(ctx context.Context, hosts []string, src *spec.Im
 	answers := make(chan answer, len(hosts))
 	for _, host := range hosts {
 		go func() {
-			digest, err := f.fetches.resolve(ctx, host, src)
+			digest, err := f.fetches.resolveDigest(ctx, host, src)
 			answers <- answer{digest, err}
 		}()
 	}
@@ -262,22 +262,22 @@ func (f *releaseFiles) resolve(ctx context.Context, hosts []string, src *spec.Im
 	return last.digest, last.err
 }
 
-// request returns a fetch that is in no plan. Its id cannot be that of an image's fetch, whose name has no colon.
-func (f *releaseFiles) request(host, what string) *agentv1.RunRequest {
+// fetchRequest returns a fetch that is in no plan. Its id cannot be that of an image's fetch, whose name has no colon.
+func (f *releaseFiles) fetchRequest(host, what string) *agentv1.RunRequest {
 	return &agentv1.RunRequest{
 		Fence: f.run.fence, K3S: &homelabv1.K3SWant{Version: f.run.sp.K3s.Version},
 		Step: &homelabv1.Step{Id: "fetch/" + host + "/k3s:" + what, Action: homelabv1.Action_ACTION_FETCH, Host: host},
 	}
 }
 
-// send runs a request on its host, unless the run has lost its lock.
-func (f *releaseFiles) send(ctx context.Context, req *agentv1.RunRequest, emit func(*homelabv1.Event)) (*agentv1.StepResult, error) {
+// sendRequest runs a request on its host, unless the run has lost its lock.
+func (f *releaseFiles) sendRequest(ctx context.Context, req *agentv1.RunRequest, emit func(*homelabv1.Event)) (*agentv1.StepResult, error) {
 	select {
 	case <-f.run.lock.Lost():
 		return nil, store.ErrLockLost
 	default:
 	}
-	client, err := f.run.agent(req.GetStep().GetHost())
+	client, err := f.run.agentClient(req.GetStep().GetHost())
 	if err != nil {
 		return nil, err
 	}

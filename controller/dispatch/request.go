@@ -18,18 +18,18 @@ import (
 
 // Request checks that a step may still be carried out, and returns everything that an agent needs for it.
 func (d *Dispatcher) Request(ctx context.Context, s *homelabv1.Step) (*agentv1.RunRequest, error) {
-	release, err := d.Release.await(ctx, s) // first, because the checks must be fresh
+	release, err := d.Release.waitForFiles(ctx, s) // first, because the checks must be fresh
 	if err != nil {
 		return nil, err
 	}
-	req, err := d.request(ctx, s)
+	req, err := d.buildRequest(ctx, s)
 	if req.GetK3S() != nil {
 		req.K3S.Release = release
 	}
 	return req, err
 }
 
-func (d *Dispatcher) request(ctx context.Context, s *homelabv1.Step) (*agentv1.RunRequest, error) {
+func (d *Dispatcher) buildRequest(ctx context.Context, s *homelabv1.Step) (*agentv1.RunRequest, error) {
 	req := &agentv1.RunRequest{Fence: d.run.fence, Step: s}
 	switch action.Of(s.GetAction()).Subject {
 	case action.Image:
@@ -42,7 +42,7 @@ func (d *Dispatcher) request(ctx context.Context, s *homelabv1.Step) (*agentv1.R
 		req.Named = d.run.state.Request.Op != nil // an apply frees only disks whose time is over
 		return req, d.disks.fillRollbackDiskVM(s, req)
 	case action.Host:
-		_, err := d.preflight.check(ctx, s)
+		_, err := d.preflight.checkStep(ctx, s)
 		return req, err
 	case action.VM, action.Cluster, action.Etcd:
 	}
@@ -50,11 +50,11 @@ func (d *Dispatcher) request(ctx context.Context, s *homelabv1.Step) (*agentv1.R
 		return req, d.disks.fillRename(s, req)
 	}
 
-	w, err := d.preflight.check(ctx, s)
+	w, err := d.preflight.checkStep(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	rec, err := d.begin(ctx, s, w)
+	rec, err := d.recordStepStart(ctx, s, w)
 	if err != nil {
 		return nil, err
 	}
@@ -76,37 +76,37 @@ func (d *Dispatcher) request(ctx context.Context, s *homelabv1.Step) (*agentv1.R
 	return req, err
 }
 
-// begin stores what must be known before a step is sent. It returns the record by which the agent finds the step's VM.
-func (d *Dispatcher) begin(ctx context.Context, s *homelabv1.Step, w fleet.State) (records.Guest, error) {
+// recordStepStart stores what must be known before a step is sent. It returns the record by which the agent finds the step's VM.
+func (d *Dispatcher) recordStepStart(ctx context.Context, s *homelabv1.Step, w fleet.State) (records.Guest, error) {
 	b := records.StepInput{Now: d.run.fleet.Now(), UUID: uuid.NewString(), NewMAC: d.macs.generate}
 	switch {
-	case creates(s):
-		return d.creator.prepare(ctx, s, b)
+	case isCreateStep(s):
+		return d.creator.storeGuestRecord(ctx, s, b)
 	case action.VariantOf(s).Renames():
-		return d.guests.begin(ctx, s, b)
+		return d.guests.recordStepStart(ctx, s, b)
 	}
-	rec, err := d.subjects.of(s, w)
+	rec, err := d.subjects.recordForStep(s, w)
 	if err == nil {
-		_, err = d.guests.begin(ctx, s, b)
+		_, err = d.guests.recordStepStart(ctx, s, b)
 	}
 	return rec, err
 }
 
 // fillClusterStep completes a step that a server carries out.
 func (d *Dispatcher) fillClusterStep(ctx context.Context, s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest) error {
-	d.Cordons.fill(s, w, req)
+	d.Cordons.fillRequest(s, w, req)
 	d.tokens.addTo(ctx, req)
-	if err := d.Workloads.fill(ctx, s, req); err != nil {
+	if err := d.Workloads.fillRequest(ctx, s, req); err != nil {
 		return err
 	}
-	if err := d.delegates.fill(ctx, s, w, req); err != nil {
+	if err := d.delegates.fillRequest(ctx, s, w, req); err != nil {
 		return err
 	}
 	if s.GetAction() != homelabv1.Action_ACTION_LEAVE {
 		return nil
 	}
 	req.KeepsPasswords = d.run.StepOf(s.GetGuest(), homelabv1.Action_ACTION_JOIN) != nil
-	return d.Nodes.remember(ctx, req, w)
+	return d.Nodes.storeNodeSettings(ctx, req, w)
 }
 
 // fillGuestStep adds what the step's action needs besides the guest.
@@ -116,7 +116,7 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_CREATE:
-		err = d.creator.fill(s, rec, req.GetWant())
+		err = d.creator.fillWant(s, rec, req.GetWant())
 	case homelabv1.Action_ACTION_CHANGE:
 		err = fillSettings(d.run, s, rec, d.guests.get(guest), req)
 	case homelabv1.Action_ACTION_ADOPT:
@@ -128,7 +128,7 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 			req.Renamed = d.run.fleet.Signer.Identity(rec)
 		}
 	case homelabv1.Action_ACTION_MIGRATE:
-		req.Destination, err = destination(d.run, s)
+		req.Destination, err = migrationDestination(d.run, s)
 	case homelabv1.Action_ACTION_INIT:
 		err = d.founder.fillInit(ctx, s, req)
 	case homelabv1.Action_ACTION_RESTORE:
@@ -136,7 +136,7 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 		err = d.founder.fillRestore(ctx, s, req)
 	case homelabv1.Action_ACTION_JOIN:
 		req.ReturningTaints = d.Nodes.taintsUntilRestored(guest)
-		err = d.joiner.fill(ctx, s, req)
+		err = d.joiner.fillRequest(ctx, s, req)
 	case homelabv1.Action_ACTION_STOP:
 		d.run.fillStop(s, w, req)
 	case homelabv1.Action_ACTION_CLEAN:
@@ -155,7 +155,7 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 		}
 	case homelabv1.Action_ACTION_DESTROY:
 		req.DataDisks = d.disks.dataDisks(guest, append(slotsOf(rec.DataDisks), s.GetSlots()...))
-		req.Named = d.run.namedForDestroy(guest)
+		req.Named = d.run.isNamedForDestroy(guest)
 		req.Purge = op.Deletes() || d.run.Purges(guest)
 		if err = d.images.fillNextGeneration(s, rec, req.GetWant()); err == nil && action.VariantOf(s).OnRetainedDisk() {
 			err = d.disks.fillRollbackDiskVM(s, req)
@@ -164,7 +164,7 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 		// A save changes nothing in the VM. The agent uses it to check what the later steps need.
 		detached := d.run.StepOf(guest, homelabv1.Action_ACTION_DETACH).GetSlots()
 		req.DataDisks = d.disks.dataDisks(guest, append(slotsOf(rec.DataDisks), detached...))
-		req.Named = d.run.namedForDestroy(guest)
+		req.Named = d.run.isNamedForDestroy(guest)
 		req.Purge = op.Deletes() || d.run.Purges(guest)
 		err = errors.Join(
 			d.images.fillNextGeneration(s, rec, req.GetWant()),
@@ -201,11 +201,11 @@ func (d *Dispatcher) fillImageStep(ctx context.Context, s *homelabv1.Step, req *
 	if s.GetAction() == homelabv1.Action_ACTION_TEMPLATE {
 		return d.images.fillTemplate(s, image, host, req)
 	}
-	return d.Fetches.fill(ctx, s, image, req)
+	return d.Fetches.fillRequest(ctx, s, image, req)
 }
 
-// destination returns where a guest migrates to, and how.
-func destination(r *run, s *homelabv1.Step) (*homelabv1.Destination, error) {
+// migrationDestination returns where a guest migrates to, and how.
+func migrationDestination(r *run, s *homelabv1.Step) (*homelabv1.Destination, error) {
 	node := r.state.Hosts[s.GetTarget()].Observation.GetNodeName()
 	if node == "" {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "the Proxmox node name of host %q is unknown", s.GetTarget())

@@ -29,9 +29,9 @@ type Results struct {
 func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Learned) error {
 	switch action.Of(s.GetAction()).Subject {
 	case action.Etcd:
-		return rs.snapshots.record(ctx, s, l.GetSnapshot())
+		return rs.snapshots.copyAndRecordSnapshot(ctx, s, l.GetSnapshot())
 	case action.Image:
-		return rs.fetches.record(ctx, s, l)
+		return rs.fetches.recordFetchedImage(ctx, s, l)
 	case action.OldDisk, action.Host, action.VM, action.Cluster:
 	}
 
@@ -44,10 +44,10 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 
 	result := records.Result{Now: rs.run.fleet.Now(), Learned: l, Started: rs.progress.started.get(guest), Withheld: rs.manifests.withheld.get(guest)}
 	changes := rs.run.Succeeded(s, rs.guests.lookup, result)
-	if err := rs.guests.write(ctx, changes...); err != nil || !joins(s) {
+	if err := rs.guests.write(ctx, changes...); err != nil || !isJoinStep(s) {
 		return err
 	}
-	return rs.noteMember(ctx, guest, l, old)
+	return rs.noteJoinedNode(ctx, guest, l, old)
 }
 
 // noteProgress notes what the later steps of the run must know of a step. old is the guest's record before its result.
@@ -61,9 +61,9 @@ func (rs *Results) noteProgress(s *homelabv1.Step, l *agentv1.Learned, old recor
 			rs.manifests.serverUpdated.Store(true)
 		}
 	case homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_HALT, homelabv1.Action_ACTION_LEAVE:
-		rs.servers.markAway(guest)
+		rs.servers.markUnavailable(guest)
 	case homelabv1.Action_ACTION_DESTROY:
-		rs.servers.markAway(guest)
+		rs.servers.markUnavailable(guest)
 		rs.run.fleet.Tracker.Forget(guest)
 	case homelabv1.Action_ACTION_CREATE:
 		rs.progress.created.set(guest, true)
@@ -74,8 +74,8 @@ func (rs *Results) noteProgress(s *homelabv1.Step, l *agentv1.Learned, old recor
 	}
 }
 
-// noteMember lets other guests join through a guest that has joined. old is its record before that.
-func (rs *Results) noteMember(ctx context.Context, guest string, l *agentv1.Learned, old records.Guest) (err error) {
+// noteJoinedNode lets other guests join through a guest that has joined. old is its record before that.
+func (rs *Results) noteJoinedNode(ctx context.Context, guest string, l *agentv1.Learned, old records.Guest) (err error) {
 	// A node that only restarted may report the CA from before a rotation.
 	restarted := old.Lifecycle().Membership == records.Member && !rs.progress.created.get(guest) && rs.cluster.get().GetCaHash() != ""
 	if !restarted {

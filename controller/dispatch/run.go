@@ -37,14 +37,14 @@ func newRun(cfg Config) *run {
 		fleet: cfg.Fleet, sp: records.WithVIPNames(cfg.Spec, cfg.State.Guests), lock: cfg.Lock, fence: cfg.Fence, emit: cfg.Emit, stopped: cfg.Stopped,
 		state: cfg.State, steps: cfg.Plan.GetSteps(),
 	}
-	want, seen := r.inputs(r.state)
+	want, seen := r.plannerInputs(r.state)
 	r.Run = plan.RunOf(want, seen, cfg.Plan)
 	r.cluster = assess.ClusterOf(want, seen)
 	return r
 }
 
-// inputs returns the planner's view of a state.
-func (r *run) inputs(w fleet.State) (assess.Desired, assess.Observed) {
+// plannerInputs returns the planner's view of a state.
+func (r *run) plannerInputs(w fleet.State) (assess.Desired, assess.Observed) {
 	return r.fleet.Desired(r.sp, w), fleet.Observed(r.sp, w)
 }
 
@@ -59,12 +59,12 @@ func (r *run) guestWant(rec records.Guest) (*homelabv1.GuestWant, error) {
 	return r.fleet.Signer.GuestWant(r.sp, rec)
 }
 
-func (r *run) agent(host string) (agentv1.AgentServiceClient, error) {
+func (r *run) agentClient(host string) (agentv1.AgentServiceClient, error) {
 	return r.fleet.Agents.Client(host, r.fleet.AddressOf(host))
 }
 
-// peers returns the agents of the hosts, as sources of a file. It omits hosts whose address is unknown.
-func (r *run) peers(hosts []string) []*agentv1.ImagePeer {
+// imagePeers returns the agents of the hosts, as sources of a file. It omits hosts whose address is unknown.
+func (r *run) imagePeers(hosts []string) []*agentv1.ImagePeer {
 	var peers []*agentv1.ImagePeer
 	for _, host := range hosts {
 		if address := r.state.Hosts[host].Address; address != "" {
@@ -74,8 +74,8 @@ func (r *run) peers(hosts []string) []*agentv1.ImagePeer {
 	return peers
 }
 
-// upgrades reports whether the plan gives a guest another version of k3s.
-func (r *run) upgrades(guest string) bool {
+// isUpgraded reports whether the plan gives a guest another version of k3s.
+func (r *run) isUpgraded(guest string) bool {
 	return slices.ContainsFunc(r.steps, func(s *homelabv1.Step) bool {
 		return s.GetGuest() == guest && action.Upgrades(s.GetChanges())
 	})
@@ -86,14 +86,14 @@ func (r *run) createsCluster() bool {
 	return slices.ContainsFunc(r.steps, func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_INIT })
 }
 
-// namedForDestroy reports whether a person named the guest for its destruction.
-func (r *run) namedForDestroy(guest string) bool {
+// isNamedForDestroy reports whether a person named the guest for its destruction.
+func (r *run) isNamedForDestroy(guest string) bool {
 	op := r.state.Request.Op
 	recreatedByName := op.Is(assess.OpRecreate) && op.Names(guest)
 	return r.state.Request.Destroy[guest] || recreatedByName || op.Deletes()
 }
 
-func creates(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_CREATE }
+func isCreateStep(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_CREATE }
 
-// joins reports whether a step makes a guest a node of the cluster.
-func joins(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Joins }
+// isJoinStep reports whether a step makes a guest a node of the cluster.
+func isJoinStep(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Joins }

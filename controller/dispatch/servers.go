@@ -13,15 +13,15 @@ type servers struct {
 	run    *run
 	guests *guestRecords
 
-	mu        sync.Mutex
-	joined    []string        // became servers in this run, in order
-	recovered []string        // found healthy by refresh
-	away      map[string]bool // stopped or removed by this run, and not back yet
+	mu          sync.Mutex
+	joined      []string        // became servers in this run, in order
+	recovered   []string        // found healthy by refresh
+	unavailable map[string]bool // stopped or removed by this run, and not back yet
 }
 
-// healthy returns the servers other than except: first those that joined in this run, then those that were healthy
+// healthyExcept returns the servers other than except: first those that joined in this run, then those that were healthy
 // when the run began or at the last refresh.
-func (sv *servers) healthy(except string) []fleet.Server {
+func (sv *servers) healthyExcept(except string) []fleet.Server {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
 	r := sv.run
@@ -31,7 +31,7 @@ func (sv *servers) healthy(except string) []fleet.Server {
 			names = append(names, name)
 		}
 	}
-	names = slices.DeleteFunc(names, func(name string) bool { return name == except || sv.away[name] })
+	names = slices.DeleteFunc(names, func(name string) bool { return name == except || sv.unavailable[name] })
 	return r.fleet.Servers(r.sp, names, sv.guests.all())
 }
 
@@ -49,21 +49,21 @@ func (sv *servers) refresh(ctx context.Context) {
 	sv.recovered = names
 }
 
-// markAway notes that no guest can join through this guest any more.
-func (sv *servers) markAway(guest string) {
+// markUnavailable notes that no guest can join through this guest any more.
+func (sv *servers) markUnavailable(guest string) {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
-	if sv.away == nil {
-		sv.away = make(map[string]bool)
+	if sv.unavailable == nil {
+		sv.unavailable = make(map[string]bool)
 	}
-	sv.away[guest] = true
+	sv.unavailable[guest] = true
 	sv.joined = without(sv.joined, guest)
 }
 
 func (sv *servers) markJoined(guest string, isServer bool) {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
-	delete(sv.away, guest)
+	delete(sv.unavailable, guest)
 	if isServer {
 		sv.joined = append(sv.joined, guest)
 	}

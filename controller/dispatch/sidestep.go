@@ -15,7 +15,7 @@ import (
 // unknown error if none answers, and ErrUnsupported if all their agents are too old.
 func (sv *servers) runFor(ctx context.Context, join *homelabv1.Step, req *agentv1.RunRequest) error {
 	var last error
-	for _, server := range sv.healthy("") {
+	for _, server := range sv.healthyExcept("") {
 		err := sv.runThrough(ctx, server, join, req, sv.run.emit)
 		switch {
 		case errors.Is(err, errdefs.ErrUnavailable), errors.Is(err, errdefs.ErrBusy):

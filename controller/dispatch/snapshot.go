@@ -36,8 +36,8 @@ type snapshots struct {
 	cluster *clusterRecord
 }
 
-// fill describes the new snapshot of a step, and says how many of its cluster the host keeps.
-func (sn *snapshots) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
+// fillRequest describes the new snapshot of a step, and says how many of its cluster the host keeps.
+func (sn *snapshots) fillRequest(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
 	r := sn.run
 	id, err := sn.cluster.fixID(ctx)
 	if err != nil {
@@ -47,8 +47,8 @@ func (sn *snapshots) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.R
 	snap := &homelabv1.Snapshot{Cluster: id, Spec: r.sp.Name}
 	switch op := r.state.Request.Op; {
 	case r.continuesUpgrade():
-		sn.noteWayBack(ctx, s, id)
-	case r.upgrades(s.GetGuest()):
+		sn.notePreUpgradeSnapshot(ctx, s, id)
+	case r.isUpgraded(s.GetGuest()):
 		snap.Before = "upgrade"
 	case s.GetRestores():
 		snap.Before = "recreation"
@@ -78,8 +78,8 @@ func (r *run) continuesUpgrade() bool {
 	return slices.ContainsFunc(st.Servers, func(g *assess.Guest) bool { return st.Node(g).GetVersion() == r.sp.K3s.Version })
 }
 
-// noteWayBack names the snapshot that the first run of an upgrade has taken, if a host has it.
-func (sn *snapshots) noteWayBack(ctx context.Context, s *homelabv1.Step, cluster string) {
+// notePreUpgradeSnapshot names the snapshot that the first run of an upgrade has taken, if a host has it.
+func (sn *snapshots) notePreUpgradeSnapshot(ctx context.Context, s *homelabv1.Step, cluster string) {
 	var newest *homelabv1.Snapshot
 	var mu sync.Mutex
 	// A host that does not answer is ignored, because another host has a copy.
@@ -105,7 +105,7 @@ func (sn *snapshots) noteWayBack(ctx context.Context, s *homelabv1.Step, cluster
 
 // listOn returns the snapshots that a host has.
 func (sn *snapshots) listOn(ctx context.Context, host string) (*agentv1.ListSnapshotsResponse, error) {
-	client, err := sn.run.agent(host)
+	client, err := sn.run.agentClient(host)
 	if err != nil {
 		return nil, err
 	}
@@ -175,9 +175,9 @@ func snapshotRef(snap *homelabv1.Snapshot) *homelabv1.Snapshot {
 	return ref
 }
 
-// record has a second host copy a new snapshot, and stores which hosts have it. A failed copy is reported, but does
+// copyAndRecordSnapshot has a second host copy a new snapshot, and stores which hosts have it. A failed copy is reported, but does
 // not fail the step.
-func (sn *snapshots) record(ctx context.Context, s *homelabv1.Step, snap *homelabv1.Snapshot) error {
+func (sn *snapshots) copyAndRecordSnapshot(ctx context.Context, s *homelabv1.Step, snap *homelabv1.Snapshot) error {
 	if snap == nil {
 		return nil
 	}
@@ -226,14 +226,14 @@ func (sn *snapshots) record(ctx context.Context, s *homelabv1.Step, snap *homela
 func (sn *snapshots) copyTo(ctx context.Context, s *homelabv1.Step, snap *homelabv1.Snapshot, host string) error {
 	r := sn.run
 	step := &homelabv1.Step{Id: action.Verb(s.GetAction()) + "/" + host + "/" + s.GetThrough(), Action: s.GetAction(), Host: host, Through: s.GetThrough()}
-	req := &agentv1.RunRequest{Fence: r.fence, Step: step, Snapshot: snap, ImagePeers: r.peers([]string{s.GetHost()})}
+	req := &agentv1.RunRequest{Fence: r.fence, Step: step, Snapshot: snap, ImagePeers: r.imagePeers([]string{s.GetHost()})}
 	var err error
 	if req.Through, err = r.guestWant(sn.guests.get(s.GetThrough())); err != nil {
 		return err
 	}
 	req.KeepSnapshots = sn.keepOn(ctx, host)
 
-	client, err := r.agent(host)
+	client, err := r.agentClient(host)
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-func TestAVMIsMuteOnlyIfItWasAskedInVain(t *testing.T) {
+func TestVMIsUnresponsiveOnlyIfItWasAskedInVain(t *testing.T) {
 	const running, stopped = homelabv1.Power_POWER_RUNNING, homelabv1.Power_POWER_STOPPED
 	silent := &homelabv1.GuestLook{Ssh: fact.No("")}
 	for name, c := range map[string]struct {
@@ -28,7 +28,7 @@ func TestAVMIsMuteOnlyIfItWasAskedInVain(t *testing.T) {
 	}
 }
 
-func TestAMuteVMWhoseDisksStayIsForcedOffOnlyToRepairIt(t *testing.T) {
+func TestUnresponsiveVMWhoseDisksStayIsForcedOffOnlyForRepair(t *testing.T) {
 	proven := assess.Condition{Health: assess.Unhealthy, Due: true}
 	recent := assess.Condition{Health: assess.Unhealthy}
 	for name, c := range map[string]struct {

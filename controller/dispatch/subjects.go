@@ -17,34 +17,34 @@ type subjects struct {
 	guests *guestRecords
 }
 
-// of returns the record for any step but a create and a rename.
-func (su *subjects) of(s *homelabv1.Step, w fleet.State) (records.Guest, error) {
+// recordForStep returns the record for any step but a create and a rename.
+func (su *subjects) recordForStep(s *homelabv1.Step, w fleet.State) (records.Guest, error) {
 	if action.Of(s.GetAction()).ThroughServer() {
-		return su.member(s)
+		return su.recordForClusterStep(s)
 	}
 
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_DESTROY:
 		if su.run.Purges(s.GetGuest()) {
-			return su.purged(s, w)
+			return su.recordForPurge(s, w)
 		}
-		return su.existing(s)
+		return su.recordWithVM(s)
 	case homelabv1.Action_ACTION_ROLLBACK:
 		return su.halfBuilt(s)
 	case homelabv1.Action_ACTION_SNIPPET: // the Spec need not give the step's host the guest's networks
-		return su.member(s)
+		return su.recordForClusterStep(s)
 	case homelabv1.Action_ACTION_ADOPT:
 		if s.GetVmid() == 0 || s.GetUuid() == "" {
 			return records.Guest{}, errdefs.Errorf(errdefs.ErrRefused, "a VM without VMID and uuid cannot be adopted, because homelab could not recognise it later")
 		}
 		return su.run.Adopted(s, su.guests.get(s.GetGuest())), nil
 	default:
-		return su.existing(s)
+		return su.recordWithVM(s)
 	}
 }
 
-// existing returns the record of a guest that has a VM.
-func (su *subjects) existing(s *homelabv1.Step) (records.Guest, error) {
+// recordWithVM returns the record of a guest that has a VM.
+func (su *subjects) recordWithVM(s *homelabv1.Step) (records.Guest, error) {
 	rec, ok := su.guests.lookup(s.GetGuest())
 	if ok && rec.VMID == s.GetVmid() && rec.UUID == s.GetUuid() && rec.UUID != "" {
 		rec.Host = s.GetHost() // Proxmox may have moved the VM; the planner found it by its mark
@@ -81,14 +81,14 @@ func (su *subjects) halfBuilt(s *homelabv1.Step) (records.Guest, error) {
 	return rec, errdefs.Errorf(errdefs.ErrRefused, "%s has no record of starting to create %s as VM %d", s.GetHost(), s.GetGuest(), s.GetVmid())
 }
 
-// purged returns the record of a guest that is deleted for good. Its VM may be gone already, or may never have
+// recordForPurge returns the record of a guest that is deleted for good. Its VM may be gone already, or may never have
 // existed; then the step only removes the record.
-func (su *subjects) purged(s *homelabv1.Step, w fleet.State) (records.Guest, error) {
+func (su *subjects) recordForPurge(s *homelabv1.Step, w fleet.State) (records.Guest, error) {
 	hasVM := slices.ContainsFunc(w.Hosts[s.GetHost()].Observation.GetVms(), func(vm *homelabv1.VirtualMachine) bool { return vm.GetVmid() == s.GetVmid() })
 	rec, known := su.guests.lookup(s.GetGuest())
 	recordedElsewhere := known && rec.UUID != "" && rec.Host != s.GetHost()
 	if hasVM || recordedElsewhere {
-		return su.existing(s)
+		return su.recordWithVM(s)
 	}
 	if !known || rec.UUID == "" {
 		rec.Name = s.GetGuest()
@@ -100,9 +100,9 @@ func (su *subjects) purged(s *homelabv1.Step, w fleet.State) (records.Guest, err
 	return rec, nil
 }
 
-// member returns the record of the guest that a cluster step or a snippet is about. That guest may be on another host, or may no
+// recordForClusterStep returns the record of the guest that a cluster step or a snippet is about. That guest may be on another host, or may no
 // longer exist. A snapshot may name no guest; then member returns the server that takes it.
-func (su *subjects) member(s *homelabv1.Step) (records.Guest, error) {
+func (su *subjects) recordForClusterStep(s *homelabv1.Step) (records.Guest, error) {
 	name := cmp.Or(s.GetGuest(), s.GetThrough())
 	rec, ok := su.guests.lookup(name)
 	if !ok {

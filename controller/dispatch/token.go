@@ -49,7 +49,7 @@ func (t *tokens) readFor(ctx context.Context, joining string) (fleet.Tokens, fle
 func (t *tokens) read(ctx context.Context, joining string) (fleet.Tokens, fleet.Server, error) {
 	r := t.run
 	last := errNoServer
-	for _, sv := range t.servers.healthy(joining) {
+	for _, sv := range t.servers.healthyExcept(joining) {
 		secret, err := t.readFrom(ctx, sv)
 		if err == nil {
 			return secret, sv, nil

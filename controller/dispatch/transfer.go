@@ -45,8 +45,8 @@ type transfer struct {
 	changed      chan struct{}  // closed and replaced on every change
 }
 
-// promiseLimit is how long the transfer waits for a chosen reader to take the role.
-const promiseLimit = 20 * time.Second
+// promiseTimeout is how long the transfer waits for a chosen reader to take the role.
+const promiseTimeout = 20 * time.Second
 
 // role tells one host where to get the file.
 type role struct {
@@ -84,7 +84,7 @@ func (t *transfer) join(ctx context.Context, host string, over <-chan struct{}, 
 		switch {
 		case t.digestKnown():
 			t.mu.Unlock()
-			return t.assign(ctx, host), nil
+			return t.assignRole(ctx, host), nil
 		case t.reader == "" || t.reader == host:
 			t.reader = host
 			listed := t.listed
@@ -133,8 +133,8 @@ func (t *transfer) readList(ctx context.Context, host string, list func(context.
 	return nil
 }
 
-// assign returns a host's role, once the digest is known.
-func (t *transfer) assign(ctx context.Context, host string) role {
+// assignRole returns a host's role, once the digest is known.
+func (t *transfer) assignRole(ctx context.Context, host string) role {
 	t.mu.Lock()
 	ask := t.readerLost && t.reader == "" && t.received != nil
 	active := slices.Clone(t.order)
@@ -151,17 +151,17 @@ func (t *transfer) assign(ctx context.Context, host string) role {
 		t.order = append(t.order, host)
 	}
 	promisedToOther := t.reader != "" && t.reader != host && !t.promised.IsZero()
-	if promisedToOther && t.now().Sub(t.promised) > promiseLimit {
+	if promisedToOther && t.now().Sub(t.promised) > promiseTimeout {
 		t.reader = ""
 	}
 
 	if t.reader == "" && !t.peersOnly && t.needsReader(host) {
 		t.reader = host
 		t.promised = time.Time{}
-		if next := furthest(t.order, received); next != "" && received[next] > received[host] {
+		if next := hostWithMostData(t.order, received); next != "" && received[next] > received[host] {
 			t.reader = next
 			t.promised = t.now()
-		} else if next := t.replacement(host, received); next != "" {
+		} else if next := t.replacementReader(host, received); next != "" {
 			t.reader = next
 			t.promised = t.now()
 		}
@@ -187,10 +187,10 @@ func (t *transfer) needsReader(host string) bool {
 	return len(others) == 0 || t.copyFailures[host] > 1
 }
 
-// replacement returns a new reader in place of a host whose download just failed, because the fault may be that
+// replacementReader returns a new reader in place of a host whose download just failed, because the fault may be that
 // host's. It skips hosts with less data, which would download parts again, and prefers hosts that have not tried
 // yet.
-func (t *transfer) replacement(host string, received map[string]int64) string {
+func (t *transfer) replacementReader(host string, received map[string]int64) string {
 	if host != t.failed {
 		return ""
 	}
@@ -214,8 +214,8 @@ func without(names []string, name string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(n string) bool { return n == name })
 }
 
-// furthest returns the host with the most data. In a tie, the earlier host wins.
-func furthest(order []string, received map[string]int64) string {
+// hostWithMostData returns the host with the most data. In a tie, the earlier host wins.
+func hostWithMostData(order []string, received map[string]int64) string {
 	best := ""
 	for _, h := range order {
 		if received[h] > received[best] {
@@ -293,8 +293,8 @@ func (t *transfer) downloadFailed(host string, received int64, why error) {
 	}
 }
 
-// faulty reports whether the source cannot deliver the file.
-func (t *transfer) faulty() bool {
+// isSourceFaulty reports whether the source cannot deliver the file.
+func (t *transfer) isSourceFaulty() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.fault != nil
@@ -307,8 +307,8 @@ func (t *transfer) hasOtherReader(host string) bool {
 	return t.reader != "" && t.reader != host
 }
 
-// leave removes a host from the transfer.
-func (t *transfer) leave(host string) {
+// removeHost removes a host from the transfer.
+func (t *transfer) removeHost(host string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.order = without(t.order, host)
@@ -319,8 +319,8 @@ func (t *transfer) leave(host string) {
 	t.wake()
 }
 
-// arrived notes that a host has the whole file, with that digest.
-func (t *transfer) arrived(host string, digest records.Image) {
+// markComplete notes that a host has the whole file, with that digest.
+func (t *transfer) markComplete(host string, digest records.Image) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.digest = digest
@@ -357,7 +357,7 @@ func newTransfers() *transfers {
 	return &transfers{all: make(map[string]*transfer)}
 }
 
-func (t *transfers) get(key string, begin func() *transfer) *transfer {
+func (t *transfers) getOrCreate(key string, begin func() *transfer) *transfer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.all[key] == nil {
@@ -366,8 +366,8 @@ func (t *transfers) get(key string, begin func() *transfer) *transfer {
 	return t.all[key]
 }
 
-// of returns the transfer for a key, or nil.
-func (t *transfers) of(key string) *transfer {
+// lookup returns the transfer for a key, or nil.
+func (t *transfers) lookup(key string) *transfer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.all[key]

@@ -68,7 +68,7 @@ func TestOneHostReadsTheSourceAndTheRestFormATree(t *testing.T) {
 		t.Errorf("%s\nwant\n%s", strings.Join(lines, "\n"), strings.Join(want, "\n"))
 	}
 
-	tr.arrived("pve1", digestA)
+	tr.markComplete("pve1", digestA)
 	wantFirstPeer(t, mustJoin(t, tr, "pve5"), "pve1")
 }
 
@@ -133,8 +133,8 @@ func TestTransferReplacesAnAbsentReader(t *testing.T) {
 	if mustJoin(t, tr, "pve2").wan {
 		t.Error("pve2 reads")
 	}
-	now = now.Add(promiseLimit + time.Second)
-	tr.leave("pve3")
+	now = now.Add(promiseTimeout + time.Second)
+	tr.removeHost("pve3")
 	if !mustJoin(t, tr, "pve2").wan {
 		t.Error("nobody reads the source")
 	}
@@ -160,7 +160,7 @@ func TestTransferWithoutChecksumWaitsForTheFirstHost(t *testing.T) {
 		default:
 		}
 
-		tr.arrived("pve1", digestA)
+		tr.markComplete("pve1", digestA)
 		for range 2 {
 			r := <-got
 			wantFirstPeer(t, r, "pve1")
@@ -178,16 +178,16 @@ func TestTransferWithoutChecksumFailsOverToTheNextHost(t *testing.T) {
 		got := make(chan role, 1)
 		go func() { got <- mustJoin(t, tr, "pve2") }()
 		synctest.Wait()
-		tr.leave("pve1")
+		tr.removeHost("pve1")
 		wantReader(t, <-got)
 	})
 }
 
-func TestASourceAtFaultIsAskedOnce(t *testing.T) {
+func TestFaultySourceIsAskedOnce(t *testing.T) {
 	tr := newTransfer(&spec.Image{Name: "noble"}, records.Image{}, nil)
 	mustJoin(t, tr, "pve1")
 	tr.sourceFailed("pve1", "it is an HTML page, not an image")
-	tr.leave("pve1")
+	tr.removeHost("pve1")
 	_, err := tr.join(t.Context(), "pve2", nil, nil)
 	expect.Error(t, err, errdefs.ErrRefused, "HTML page", "pve1")
 }
@@ -225,7 +225,7 @@ func TestChecksumListIsReadOnceEvenIfIncomplete(t *testing.T) {
 	}
 }
 
-func TestACancelledRunWaitsForNoDigest(t *testing.T) {
+func TestCancelledRunWaitsForNoDigest(t *testing.T) {
 	tr := newTransfer(&spec.Image{Name: "noble"}, records.Image{}, nil)
 	mustJoin(t, tr, "pve1")
 	over := make(chan struct{})
@@ -266,9 +266,9 @@ func TestAtMostOneHostReadsTheSource(t *testing.T) {
 			case 2:
 				tr.attemptFailed(host)
 			case 3:
-				tr.leave(host)
+				tr.removeHost(host)
 			case 4:
-				tr.arrived(host, digestA)
+				tr.markComplete(host, digestA)
 			}
 
 			if reading == host && tr.reader != host {

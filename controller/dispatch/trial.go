@@ -32,7 +32,7 @@ func tryNewHost(ctx context.Context, r *run, save *homelabv1.Step, id *homelabv1
 		}
 	}
 
-	client, err := r.agent(to)
+	client, err := r.agentClient(to)
 	if err != nil {
 		return err
 	}

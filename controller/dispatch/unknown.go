@@ -18,8 +18,8 @@ func RequireYes(allowed *homelabv1.Fact) error {
 	return errdefs.Unknownf("%s", allowed.GetReason())
 }
 
-// doubtIfSilent returns a refusal that rests on the state w, or unknown if w lacks an answer that the plan had.
-func (r *run) doubtIfSilent(w fleet.State, refusal error) error {
+// unknownIfUnreachable returns a refusal that rests on the state w, or unknown if w lacks an answer that the plan had.
+func (r *run) unknownIfUnreachable(w fleet.State, refusal error) error {
 	if silence := w.SilenceSince(r.state.Hosts); silence != "" {
 		return errdefs.Unknownf("%s\n%v", silence, refusal)
 	}

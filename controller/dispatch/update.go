@@ -46,13 +46,13 @@ func (u *updater) fillUpdate(ctx context.Context, s *homelabv1.Step, req *agentv
 // fillCheck tells a check what follows it. Before a restore, the host of the first server fetches the snapshot.
 func (u *updater) fillCheck(s *homelabv1.Step, req *agentv1.RunRequest) {
 	r := u.run
-	req.Reinstalls = !r.upgrades(s.GetGuest())
+	req.Reinstalls = !r.isUpgraded(s.GetGuest())
 	first := slices.IndexFunc(r.steps, func(o *homelabv1.Step) bool {
 		return o.GetAction() == s.GetAction() && r.sp.Guests[o.GetGuest()].IsServer()
 	})
 	if op := r.state.Request.Op; op != nil && op.Kind == assess.OpRestore && first >= 0 && r.steps[first].GetId() == s.GetId() {
 		req.Snapshot = snapshotRef(op.Snapshot)
-		req.ImagePeers = r.peers(op.SnapshotOn)
+		req.ImagePeers = r.imagePeers(op.SnapshotOn)
 	}
 }
 
@@ -74,7 +74,7 @@ func (u *updater) fillSoak(s *homelabv1.Step, req *agentv1.RunRequest) (err erro
 		req.Soak = nil
 	}
 	req.K3S, err = k3sWant(sp, u.guests.all(), g.Name, u.cluster.get())
-	if err == nil && u.guests.get(g.Name).Installation != nil && !u.run.upgrades(g.Name) {
+	if err == nil && u.guests.get(g.Name).Installation != nil && !u.run.isUpgraded(g.Name) {
 		req.K3S.Version = "" // the node keeps the version that another tool has installed
 	}
 	return err

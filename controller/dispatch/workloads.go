@@ -119,7 +119,7 @@ func (ws *Workloads) change(ctx context.Context, change func(records.Workloads) 
 }
 
 func (ws *Workloads) read(ctx context.Context, moved records.Workloads, outages ...*homelabv1.Outage) (*agentv1.ReadWorkloadsResponse, error) {
-	resp, err := ws.run.fleet.ReadWorkloads(ctx, ws.run.sp, ws.servers.healthy(""), outages, moved.Messages())
+	resp, err := ws.run.fleet.ReadWorkloads(ctx, ws.run.sp, ws.servers.healthyExcept(""), outages, moved.Messages())
 	if errors.Is(err, errdefs.ErrUnavailable) {
 		ws.servers.refresh(ctx)
 		return nil, errdefs.Unknownf("the state of the workloads is unknown: %v", err)
@@ -127,8 +127,8 @@ func (ws *Workloads) read(ctx context.Context, moved records.Workloads, outages 
 	return resp, err
 }
 
-// fill completes a drain, and ignores other steps.
-func (ws *Workloads) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
+// fillRequest completes a drain, and ignores other steps.
+func (ws *Workloads) fillRequest(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
 	if s.GetAction() != homelabv1.Action_ACTION_DRAIN {
 		return nil
 	}

@@ -26,15 +26,15 @@ func callTimeout(req *agentv1.RunRequest) time.Duration { return action.Deadline
 
 // sendWithRetries sends a step until it has a final result. A failure that may be temporary gets a few attempts, and an
 // unknown result at least Timing.Answer.
-func (r *run) sendWithRetries(s *homelabv1.Step, span tracing.Span) (result *agentv1.StepResult, v outcome) {
+func (r *run) sendWithRetries(s *homelabv1.Step, span tracing.Span) (result *agentv1.StepResult, v stepOutcome) {
 	var unknownSince time.Time
 	attempts := 0
 	reported := ""
 
 	// If the run stops between two attempts, the last failure stands.
-	_, _ = r.poller.until(wait.Forever, func() bool {
+	_, _ = r.poller.waitUntil(wait.Forever, func() bool {
 		var mayRepeat bool
-		result, v, mayRepeat = r.attempt(s, span, attempts > 0)
+		result, v, mayRepeat = r.attemptStep(s, span, attempts > 0)
 		attempts++
 		if !mayRepeat {
 			return true
@@ -65,18 +65,18 @@ func isUnanswered(s *homelabv1.Step, err error) bool {
 }
 
 func (r *run) reportProgress(s *homelabv1.Step, text string) {
-	r.progress.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: text})
+	r.progress.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: text})
 }
 
-// attempt sends a step, and reports whether it may be sent again. After a broken call, it observes the
+// attemptStep sends a step, and reports whether it may be sent again. After a broken call, it observes the
 // host to learn what happened. It sends nothing once the run lock is lost: another run may have started, and an
 // agent that has not heard of that run yet would accept the step.
-func (r *run) attempt(s *homelabv1.Step, span tracing.Span, repeats bool) (result *agentv1.StepResult, v outcome, mayRepeat bool) {
+func (r *run) attemptStep(s *homelabv1.Step, span tracing.Span, repeats bool) (result *agentv1.StepResult, v stepOutcome, mayRepeat bool) {
 	ctx, abandon := context.WithCancelCause(span.In(r.life))
 	defer abandon(nil)
 	select {
 	case <-r.lock.Lost():
-		return nil, outcome{err: store.ErrLockLost}, false
+		return nil, stepOutcome{err: store.ErrLockLost}, false
 	default:
 	}
 
@@ -89,12 +89,12 @@ func (r *run) attempt(s *homelabv1.Step, span tracing.Span, repeats bool) (resul
 		err = r.maintenance.storeStepBegin(s)
 	}
 	if err != nil {
-		return nil, outcome{err: err}, false // nothing was sent, so there is nothing to observe
+		return nil, stepOutcome{err: err}, false // nothing was sent, so there is nothing to observe
 	}
 
 	req.Repeats = repeats
 	mutated := false
-	result, err = r.call(ctx, s, req, func(e *homelabv1.Event) {
+	result, err = r.callAgent(ctx, s, req, func(e *homelabv1.Event) {
 		mutated = mutated || e.GetCall().GetMutating()
 		if e.GetOnlyWaits() {
 			go func() {
@@ -109,7 +109,7 @@ func (r *run) attempt(s *homelabv1.Step, span tracing.Span, repeats bool) (resul
 	})
 	sawAllCalls := errdefs.IsUnknown(err) || errors.Is(err, errdefs.ErrRefused) // only the agent itself says that
 	if mutated || !sawAllCalls {
-		r.progress.count(func(*homelabv1.Summary) { r.progress.mayHaveRun[s] = true })
+		r.progress.updateSummary(func(*homelabv1.Summary) { r.progress.mayHaveRun[s] = true })
 	}
 	if err != nil {
 		r.dispatch.Fetches.AttemptFailed(ctx, s, err)
@@ -117,20 +117,20 @@ func (r *run) attempt(s *homelabv1.Step, span tracing.Span, repeats bool) (resul
 
 	switch {
 	case err == nil:
-		return result, outcome{}, false
+		return result, stepOutcome{}, false
 	case ctx.Err() != nil:
-		return nil, outcome{err: context.Cause(ctx)}, false
+		return nil, stepOutcome{err: context.Cause(ctx)}, false
 	case errors.Is(err, context.DeadlineExceeded):
-		return nil, outcome{err: err}, false // the step has used up its own time
+		return nil, stepOutcome{err: err}, false // the step has used up its own time
 	case !errors.Is(err, errdefs.ErrBusy) && !errors.Is(err, errdefs.ErrUnavailable):
-		return nil, outcome{err: err}, false
+		return nil, stepOutcome{err: err}, false
 	}
 
 	v, mayRepeat = r.awaitHost(ctx, s, err)
 	return nil, v, mayRepeat
 }
 
-func (r *run) call(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest, emit func(*homelabv1.Event)) (*agentv1.StepResult, error) {
+func (r *run) callAgent(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest, emit func(*homelabv1.Event)) (*agentv1.StepResult, error) {
 	client, err := r.fleet.Agents.Client(s.GetHost(), r.fleet.AddressOf(s.GetHost()))
 	if err != nil {
 		return nil, err
@@ -159,7 +159,7 @@ func (r *run) forwardEvent(e *homelabv1.Event) {
 
 // awaitHost waits until a step that has failed with cause may be sent again: its host answers, and runs no step for the guest.
 // A host that stays unreachable counts as down.
-func (r *run) awaitHost(ctx context.Context, s *homelabv1.Step, cause error) (v outcome, isIdle bool) {
+func (r *run) awaitHost(ctx context.Context, s *homelabv1.Step, cause error) (v stepOutcome, isIdle bool) {
 	host := s.GetHost()
 	var seen fleet.HostState
 	observe := func() error {
@@ -179,7 +179,7 @@ func (r *run) awaitHost(ctx context.Context, s *homelabv1.Step, cause error) (v 
 			return true
 		}
 
-		if text := waitingFor(busy); text != reported {
+		if text := waitingText(busy); text != reported {
 			reported = text
 			r.reportProgress(s, text)
 		}
@@ -188,12 +188,12 @@ func (r *run) awaitHost(ctx context.Context, s *homelabv1.Step, cause error) (v 
 
 	switch {
 	case ctx.Err() != nil:
-		return outcome{err: context.Cause(ctx)}, false
+		return stepOutcome{err: context.Cause(ctx)}, false
 	case silence != nil:
 		text := fmt.Sprintf("host %s became unreachable during the run", host)
-		return outcome{err: errdefs.Unknownf("%s: %w", text, cause), hostDown: text}, false
+		return stepOutcome{err: errdefs.Unknownf("%s: %w", text, cause), hostDown: text}, false
 	}
-	return outcome{err: cause}, isIdle
+	return stepOutcome{err: cause}, isIdle
 }
 
 // blockingStep returns the step in flight on a host that s must wait for, or nil.
@@ -207,7 +207,7 @@ func blockingStep(obs *homelabv1.Observation, s *homelabv1.Step) *homelabv1.Step
 	return nil
 }
 
-func waitingFor(f *homelabv1.StepInFlight) string {
+func waitingText(f *homelabv1.StepInFlight) string {
 	text := fmt.Sprintf("waiting for %s of run %d, running since %s", f.GetStep(), f.GetRun(), f.GetSince().AsTime().Local().Format("15:04:05"))
 	if f.GetPhase() != "" {
 		text += " (" + f.GetPhase() + ")"
@@ -228,5 +228,5 @@ func (r *run) sendOnce(s *homelabv1.Step) (*agentv1.StepResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	return r.call(r.life, s, req, func(*homelabv1.Event) {})
+	return r.callAgent(r.life, s, req, func(*homelabv1.Event) {})
 }

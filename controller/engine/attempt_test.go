@@ -13,8 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/tracing"
 )
 
-// locked returns an engine without agents, and the run lock.
-func locked(t *testing.T) (*Engine, *store.Lock) {
+// newLockedEngine returns an engine without agents, and the run lock.
+func newLockedEngine(t *testing.T) (*Engine, *store.Lock) {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	st, err := store.Open(t.Context(), store.Config{Dir: t.TempDir(), Fleet: fleettest.Name, Controller: "controller-1", Log: log, NoSync: true})
@@ -33,9 +33,9 @@ func locked(t *testing.T) (*Engine, *store.Lock) {
 }
 
 // The run has neither a dispatcher nor agents, so an attempt to send the step would panic.
-func TestNothingIsSentOnceTheRunLockIsLost(t *testing.T) {
+func TestStepsAreNotSentAfterRunLockIsLost(t *testing.T) {
 	t.Parallel()
-	e, lock := locked(t)
+	e, lock := newLockedEngine(t)
 	lock.Unlock()
 	r := &run{fleet: e.fleet, life: t.Context(), lock: lock, poller: &poller{}}
 	if _, o := r.sendWithRetries(&homelabv1.Step{Action: homelabv1.Action_ACTION_START}, tracing.Span{}); !errors.Is(o.err, store.ErrLockLost) {

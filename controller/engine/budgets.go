@@ -21,7 +21,7 @@ func (g *workloadGuard) noteOverride(s *homelabv1.Step, stayed *homelabv1.Overri
 		return
 	}
 	override := &homelabv1.Override{Guest: s.GetGuest(), Pods: stayed.GetPods(), Budgets: stayed.GetBudgets()}
-	g.progress.count(func(sum *homelabv1.Summary) { sum.Overrides = append(sum.Overrides, override) })
+	g.progress.updateSummary(func(sum *homelabv1.Summary) { sum.Overrides = append(sum.Overrides, override) })
 }
 
 // noteUndrained notes the budgets that a stop without a drain has overridden.
@@ -54,13 +54,13 @@ func (g *workloadGuard) deferRestart(s *homelabv1.Step, err error) bool {
 		return false
 	}
 	why := human.FirstLine(kept.Error())
-	g.progress.count(func(*homelabv1.Summary) { g.progress.deferred[s.GetGuest()] = why })
+	g.progress.updateSummary(func(*homelabv1.Summary) { g.progress.deferred[s.GetGuest()] = why })
 	g.progress.warn(s, "the restart of "+s.GetGuest()+" is postponed to the next maintenance window: "+why)
-	return g.progress.leaveOutIfNeedless(s)
+	return g.progress.skipIfUnneeded(s)
 }
 
-// refuseIfKept adds fixes to a DrainBlockedError, and returns any other error as it is.
-func refuseIfKept(s *homelabv1.Step, err error) error {
+// addDrainBlockedFixes adds fixes to a DrainBlockedError, and returns any other error as it is.
+func addDrainBlockedFixes(s *homelabv1.Step, err error) error {
 	kept, ok := errors.AsType[dispatch.DrainBlockedError](err)
 	if !ok {
 		return err

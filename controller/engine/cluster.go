@@ -18,10 +18,10 @@ func (sr *specRecords) markRestoreStarted(ctx context.Context, s *homelabv1.Step
 	}
 	sr.givesUp.Lock()
 	defer sr.givesUp.Unlock()
-	return sr.setGivenUpFor(ctx, sr.req.Options.Op.Snapshot.GetName())
+	return sr.setDiscardedFor(ctx, sr.req.Options.Op.Snapshot.GetName())
 }
 
-func (sr *specRecords) setGivenUpFor(ctx context.Context, snapshot string) error {
+func (sr *specRecords) setDiscardedFor(ctx context.Context, snapshot string) error {
 	return sr.changeSpec(ctx, func(record *store.Spec) bool {
 		was := record.GivenUpFor
 		record.GivenUpFor = snapshot
@@ -34,11 +34,11 @@ func (sr *specRecords) setGivenUpFor(ctx context.Context, snapshot string) error
 func (sr *specRecords) forgetCluster(w fleet.State) bool {
 	err := sr.fleet.Store.Cluster.Delete(sr.life, sr.lock, sr.specID, w.OwnGuests(sr.req.Spec), sr.req.NextCluster())
 	if err == nil {
-		err = sr.setGivenUpFor(sr.life, "")
+		err = sr.setDiscardedFor(sr.life, "")
 	}
 	if err != nil {
 		sr.fleet.Log.Warn("cluster not forgotten", "error", err)
-		sr.progress.count(func(sum *homelabv1.Summary) { sum.Failed++ })
+		sr.progress.updateSummary(func(sum *homelabv1.Summary) { sum.Failed++ })
 		sr.progress.reportNote("", homelabv1.NoteKind_NOTE_KIND_WARNING, "the removal of the old cluster could not be recorded: "+err.Error()+"\nrun the same command again")
 	}
 	return err == nil

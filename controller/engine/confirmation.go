@@ -16,7 +16,7 @@ import (
 
 // checkConfirmation compares p with what was confirmed. It returns an error if p must not run. If the caller must see
 // and confirm p first, it returns changed.
-func (pl *planning) checkConfirmation(p *homelabv1.Plan) (changed bool, err error) {
+func (pl *stagePlanner) checkConfirmation(p *homelabv1.Plan) (changed bool, err error) {
 	if err := specs.RefuseUnconfirmed(p.GetSpecChange(), pl.req.NewSpec, pl.req.RenamesSpec); err != nil {
 		return false, err
 	}
@@ -54,14 +54,14 @@ func (pl *planning) checkConfirmation(p *homelabv1.Plan) (changed bool, err erro
 }
 
 // yesConfirms reports whether --yes confirms p, which is not the plan that was shown.
-func (pl *planning) yesConfirms(p *homelabv1.Plan) bool {
+func (pl *stagePlanner) yesConfirms(p *homelabv1.Plan) bool {
 	noneShown := pl.req.Digest == ""
 	return pl.req.Yes && (noneShown || !pl.destroysUnannounced(p))
 }
 
 // destroysUnannounced reports whether p or its next stage deletes Kubernetes objects, or destroys something of a guest
 // that the run did not wait for. --yes does not confirm such a plan in place of the plan that was shown.
-func (pl *planning) destroysUnannounced(p *homelabv1.Plan) bool {
+func (pl *stagePlanner) destroysUnannounced(p *homelabv1.Plan) bool {
 	return len(p.GetNext().GetRecreates()) > 0 || slices.ContainsFunc(slices.Concat(p.GetSteps(), p.GetNext().GetPreview().GetSteps()), func(s *homelabv1.Step) bool {
 		unexpectedLoss := s.GetDestroys() && !pl.awaited[s.GetGuest()]
 		return unexpectedLoss || len(s.GetDeletes())+len(s.GetPackages().GetRemovals()) > 0
@@ -82,7 +82,7 @@ func describeSteps(steps []*homelabv1.Step) string {
 }
 
 // toContinue returns the command that plans a later stage again.
-func (pl *planning) toContinue(purpose string) remediation.Way {
+func (pl *stagePlanner) toContinue(purpose string) remediation.Way {
 	way := pl.req.AsGoal().Rest(purpose)
 	if pl.req.Options.Op != nil {
 		return way
@@ -97,7 +97,7 @@ func (pl *planning) toContinue(purpose string) remediation.Way {
 }
 
 // keepToApproval keeps a later stage from updating the guests that the confirmed plan did not.
-func (pl *planning) keepToApproval() {
+func (pl *stagePlanner) keepToApproval() {
 	if !pl.req.IsLater() || !pl.req.Is(assess.OpUpdate, assess.OpDownload, assess.OpHostTurn) {
 		return
 	}

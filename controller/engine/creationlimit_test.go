@@ -37,7 +37,7 @@ func checkCreationLimits(t *testing.T, limits creationLimits) {
 		chain("pve2", "other", homelabv1.Action_ACTION_CREATE)
 
 		d := newDiary()
-		d.fails["create/pve1/new-0"] = outcome{err: errors.New("no space")}
+		d.fails["create/pve1/new-0"] = stepOutcome{err: errors.New("no space")}
 		q := &scheduler{
 			do: d.do, skip: func(s *homelabv1.Step, reason string) { d.skipped[s.GetId()] = reason },
 			limiter: newCreationLimiter(steps, func(string) creationLimits { return limits }),

@@ -22,9 +22,9 @@ type drainRecords struct {
 	progress *progress
 }
 
-// begin records, before the first step, which guests of a drained host stay off, or that a person has ended
+// recordDrainStart records, before the first step, which guests of a drained host stay off, or that a person has ended
 // the drain.
-func (dr *drainRecords) begin(ctx context.Context, w fleet.State, drain *homelabv1.HostDrain) error {
+func (dr *drainRecords) recordDrainStart(ctx context.Context, w fleet.State, drain *homelabv1.HostDrain) error {
 	op := dr.req.Options.Op
 	if drain != nil {
 		all, err := dr.fleet.Store.Drains.All(ctx) // w lacks a drain that is over only for this Spec
@@ -60,7 +60,7 @@ func (dr *drainRecords) begin(ctx context.Context, w fleet.State, drain *homelab
 // start, the next apply tries again.
 func (dr *drainRecords) forgetReturned(w fleet.State) {
 	op := dr.req.Options.Op
-	notBack := op.Reboot() != nil && !dr.progress.flawless()
+	notBack := op.Reboot() != nil && !dr.progress.isFlawless()
 	if otherWork := op != nil && op.Kind != assess.OpUndrain; otherWork || notBack {
 		return
 	}
@@ -70,13 +70,13 @@ func (dr *drainRecords) forgetReturned(w fleet.State) {
 		if op != nil && op.Host != host {
 			continue
 		}
-		dr.leave(w, host)
+		dr.endDrainForSpec(w, host)
 	}
 }
 
-// leave ends the drain of a host for the run's Spec. It stays for the guests of other Specs, or heal would take them for
+// endDrainForSpec ends the drain of a host for the run's Spec. It stays for the guests of other Specs, or heal would take them for
 // guests that have failed.
-func (dr *drainRecords) leave(w fleet.State, host string) {
+func (dr *drainRecords) endDrainForSpec(w fleet.State, host string) {
 	table := dr.fleet.Store.Drains
 	all, err := table.All(dr.life)
 	d := all[host]

@@ -37,7 +37,7 @@ type journal struct {
 
 func newJournal(f *fleet.Fleet, run int64, by string, send func(*homelabv1.Event)) *journal {
 	j := &journal{fleet: f, run: run, by: by, send: send}
-	j.toStore = queue.Start(j.write)
+	j.toStore = queue.Start(j.storeEvents)
 	return j
 }
 
@@ -63,8 +63,8 @@ func (j *journal) add(e *homelabv1.Event) {
 	j.toStore.Put(e)
 }
 
-// write stores a batch of events, and adds them to the event logs of their guests.
-func (j *journal) write(events []*homelabv1.Event) {
+// storeEvents stores a batch of events, and adds them to the event logs of their guests.
+func (j *journal) storeEvents(events []*homelabv1.Event) {
 	if err := j.fleet.Store.Events.Append(context.Background(), j.run, j.written, j.by, events); err != nil {
 		j.fleet.Log.Warn("events not stored", "run", j.run, "events", len(events), "error", err)
 	}

@@ -64,15 +64,15 @@ func (mr *maintenanceRecords) change(of records.Machine, change func(*records.Ma
 	}
 }
 
-// begin stores what the observation and the plan say about the machines, before the first step.
-func (mr *maintenanceRecords) begin(w fleet.State, p *homelabv1.Plan) error {
+// recordRunStart stores what the observation and the plan say about the machines, before the first step.
+func (mr *maintenanceRecords) recordRunStart(w fleet.State, p *homelabv1.Plan) error {
 	mr.systems = make(map[string]int32, len(w.Guests))
 	for name, rec := range w.Guests {
 		mr.systems[name] = rec.SystemGeneration()
 	}
 
 	op := mr.req.Options.Op
-	if !mr.bringsBack() {
+	if !mr.isAfterHostReboot() {
 		if err := mr.fleet.StoreOutcomes(mr.life, mr.req.Spec, w); err != nil {
 			return err
 		}
@@ -90,11 +90,11 @@ func (mr *maintenanceRecords) begin(w fleet.State, p *homelabv1.Plan) error {
 	case mr.req.IsLater():
 		return mr.storeMissed(w, p)
 	}
-	return errors.Join(mr.storeOverrides(w), mr.storeLeftOut(p))
+	return errors.Join(mr.storeOverrides(w), mr.storeSkipReasons(p))
 }
 
-// bringsBack reports whether the stage follows a host's reboot. A guest that looks well then has not passed its checks yet.
-func (mr *maintenanceRecords) bringsBack() bool {
+// isAfterHostReboot reports whether the stage follows a host's reboot. A guest that looks well then has not passed its checks yet.
+func (mr *maintenanceRecords) isAfterHostReboot() bool {
 	awaitsHost := mr.req.Is(assess.OpUndrain) && mr.req.Options.Op.Reboot() != nil
 	return awaitsHost || mr.req.Is(assess.OpGate)
 }
@@ -114,7 +114,7 @@ func (mr *maintenanceRecords) expectHost(w fleet.State, p *homelabv1.Plan) error
 			m.ExpectBack("", time.Time{})
 		case p.GetDrain() != nil:
 			m.ExpectBack(seen.Observation.GetBootId(), mr.now().UTC().Add(mr.timing.HostReboot))
-		case reboot != nil && mr.bringsBack() && !fleet.Answers(seen) && m.DueBy.IsZero(): // an earlier release has begun it
+		case reboot != nil && mr.isAfterHostReboot() && !fleet.Answers(seen) && m.DueBy.IsZero(): // an earlier release has begun it
 			m.ExpectBack(reboot.BootID, reboot.BackBy)
 		}
 	})
@@ -130,9 +130,9 @@ func (mr *maintenanceRecords) storeOverrides(w fleet.State) (err error) {
 	return err
 }
 
-// storeLeftOut stores why the confirmed plan leaves guests out. Later stages download no lists, and so would not see all reasons.
-func (mr *maintenanceRecords) storeLeftOut(p *homelabv1.Plan) error {
-	reasons := whyLeftOut(p, p.GetNext().GetPreview())
+// storeSkipReasons stores why the confirmed plan leaves guests out. Later stages download no lists, and so would not see all reasons.
+func (mr *maintenanceRecords) storeSkipReasons(p *homelabv1.Plan) error {
+	reasons := whySkipped(p, p.GetNext().GetPreview())
 	for name, pk := range mr.req.Options.Inspection.Guests {
 		err := mr.change(records.GuestMachine(name), func(m *records.Maintenance) {
 			if assess.HasAllUpdates(pk) {
@@ -147,8 +147,8 @@ func (mr *maintenanceRecords) storeLeftOut(p *homelabv1.Plan) error {
 	return nil
 }
 
-// whyLeftOut returns, by guest, why plans refuse or skip it.
-func whyLeftOut(plans ...*homelabv1.Plan) map[string]string {
+// whySkipped returns, by guest, why plans refuse or skip it.
+func whySkipped(plans ...*homelabv1.Plan) map[string]string {
 	reasons := map[string]string{}
 	for _, p := range plans {
 		for _, n := range p.GetNotes() {
@@ -182,7 +182,7 @@ func (mr *maintenanceRecords) storeMissed(w fleet.State, p *homelabv1.Plan) erro
 
 	inspected := mr.req.Options.Inspection
 	planned := installsIn(p)
-	reasons := whyLeftOut(p)
+	reasons := whySkipped(p)
 	for _, name := range op.On() {
 		hadItsTurn := w.Guests[name].Lifecycle().Stop.IsRecorded() && slices.Contains(w.Drained[op.Host].Guests, name)
 		if inspected.Unconfirmed[name] || planned[name] || hadItsTurn || assess.HasAllUpdates(inspected.Guests[name]) {
@@ -192,7 +192,7 @@ func (mr *maintenanceRecords) storeMissed(w fleet.State, p *homelabv1.Plan) erro
 		why := reasons[name]
 		if why == "" { // the plan has only a remark
 			why = "the guest could not be updated when the update reached it"
-			mr.progress.count(func(sum *homelabv1.Summary) { sum.Skipped++ })
+			mr.progress.updateSummary(func(sum *homelabv1.Summary) { sum.Skipped++ })
 		}
 		err := mr.change(records.GuestMachine(name), func(m *records.Maintenance) { m.MarkMissed(mr.number, mr.systems[name], why) })
 		if err != nil {

@@ -77,7 +77,7 @@ func runningKernel(version string) *homelabv1.Packages {
 	return &homelabv1.Packages{Known: fact.Yes(""), Manager: "apt", RunningKernel: version}
 }
 
-func succeed(t *testing.T, mr *maintenanceRecords, steps ...*homelabv1.Step) {
+func storeSuccessfulSteps(t *testing.T, mr *maintenanceRecords, steps ...*homelabv1.Step) {
 	t.Helper()
 	for _, s := range steps {
 		expect.ErrorOf(t, "storeStepBegin", mr.storeStepBegin(s), nil)
@@ -125,7 +125,7 @@ func TestMaintenanceChecksTheKernelAfterABoot(t *testing.T) {
 			mr, f := newMaintenance(t, nil)
 			f.packages = runningKernel(c.kernel)
 			f.answersAt = time.Now().Add(c.silence)
-			succeed(t, mr, installKernel(), webStep(homelabv1.Action_ACTION_START))
+			storeSuccessfulSteps(t, mr, installKernel(), webStep(homelabv1.Action_ACTION_START))
 
 			boot := webStep(homelabv1.Action_ACTION_BOOT)
 			boot.IfRebootNeeded = true
@@ -140,7 +140,7 @@ func TestMaintenanceChecksTheKernelAfterABoot(t *testing.T) {
 func TestMaintenanceBlamesAnUpdateOnlyForTheSystemThatGotIt(t *testing.T) {
 	for _, recreated := range []bool{false, true} {
 		mr, f := newMaintenance(t, nil)
-		succeed(t, mr, installKernel())
+		storeSuccessfulSteps(t, mr, installKernel())
 		if recreated {
 			mr.progress.succeeded = []*homelabv1.Step{webStep(homelabv1.Action_ACTION_CREATE)}
 		}
@@ -155,20 +155,20 @@ func TestMaintenanceStopsAtAHostThatBootsItsOldKernel(t *testing.T) {
 	for kernel, complete := range map[string]bool{"6.10": true, "6.9": false} {
 		mr, f := newMaintenance(t, rebootStage(assess.OpUndrain))
 		f.packages = runningKernel(kernel)
-		succeed(t, mr,
+		storeSuccessfulSteps(t, mr,
 			&homelabv1.Step{Action: homelabv1.Action_ACTION_HOST_INSTALL, Host: "pve1", Packages: installKernel().GetPackages()},
 			&homelabv1.Step{Action: homelabv1.Action_ACTION_REBOOT, Host: "pve1"},
 		)
 
-		expect.Equal(t, kernel+": complete", mr.end(fleet.State{}, nil, true), complete)
-		expect.Equal(t, kernel+": flawless", mr.progress.flawless(), complete)
+		expect.Equal(t, kernel+": complete", mr.recordRunEnd(fleet.State{}, nil, true), complete)
+		expect.Equal(t, kernel+": flawless", mr.progress.isFlawless(), complete)
 	}
 }
 
 func TestMaintenanceForgetsOnlyDeletedGuests(t *testing.T) {
 	for _, deleted := range []bool{false, true} {
 		mr, f := newMaintenance(t, nil)
-		succeed(t, mr, installKernel())
+		storeSuccessfulSteps(t, mr, installKernel())
 		guests := map[string]records.Guest{"web": {UUID: "u", Deleted: deleted}}
 
 		mr.forgetDeleted(fleet.State{Stored: fleet.Stored{Guests: guests, Maintenance: f.stored}})
@@ -179,7 +179,7 @@ func TestMaintenanceForgetsOnlyDeletedGuests(t *testing.T) {
 func TestMaintenanceWritesNothingOnceTheRunLockIsLost(t *testing.T) {
 	t.Parallel()
 	mr, f := newMaintenance(t, nil)
-	_, mr.lock = locked(t)
+	_, mr.lock = newLockedEngine(t)
 	mr.lock.Unlock()
 
 	expect.ErrorOf(t, "storeStepBegin", mr.storeStepBegin(installKernel()), store.ErrLockLost)

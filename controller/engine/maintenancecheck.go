@@ -13,10 +13,10 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// end stores how the run has left its machines, and returns whether it is still complete. After a host's reboot, it is
+// recordRunEnd stores how the run has left its machines, and returns whether it is still complete. After a host's reboot, it is
 // only if their updates run.
-func (mr *maintenanceRecords) end(w fleet.State, p *homelabv1.Plan, complete bool) bool {
-	if complete && mr.bringsBack() && len(goal.Blockers(p)) == 0 {
+func (mr *maintenanceRecords) recordRunEnd(w fleet.State, p *homelabv1.Plan, complete bool) bool {
+	if complete && mr.isAfterHostReboot() && len(goal.Blockers(p)) == 0 {
 		complete = mr.checkReturned(w)
 	}
 	sawNothingNew := len(p.GetSteps()) == 0 && !mr.req.Is(assess.OpGate)
@@ -52,7 +52,7 @@ func (mr *maintenanceRecords) checkReturned(w fleet.State) bool {
 
 		ok = false
 		text := "the update of " + machine.Name() + " is incomplete, so no other host is changed: " + err.Error()
-		mr.progress.count(func(sum *homelabv1.Summary) {
+		mr.progress.updateSummary(func(sum *homelabv1.Summary) {
 			sum.Refused++
 			mr.progress.leftUndone = cmp.Or(mr.progress.leftUndone, text)
 		})

@@ -33,11 +33,11 @@ func (pr *progress) learnOfReboot(s *homelabv1.Step, result *agentv1.StepResult)
 	}
 }
 
-// leaveOutIfNeedless reports whether a step belongs to a restart or a reboot that the updates have not made necessary, or that is
+// skipIfUnneeded reports whether a step belongs to a restart or a reboot that the updates have not made necessary, or that is
 // deferred. The Node of a deferred restart may have been cordoned.
-func (pr *progress) leaveOutIfNeedless(s *homelabv1.Step) bool {
+func (pr *progress) skipIfUnneeded(s *homelabv1.Step) bool {
 	why := ""
-	pr.count(func(*homelabv1.Summary) {
+	pr.updateSummary(func(*homelabv1.Summary) {
 		switch {
 		case pr.calledOffBy != nil:
 			why = "the host needs no reboot"
@@ -53,7 +53,7 @@ func (pr *progress) leaveOutIfNeedless(s *homelabv1.Step) bool {
 	})
 
 	if why != "" {
-		pr.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Note: action.Needless, Text: action.Describe(s) + ": " + why})
+		pr.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Note: action.Needless, Text: action.Describe(s) + ": " + why})
 	}
 	return why != ""
 }
@@ -68,8 +68,8 @@ func (pr *progress) keepKernels(s *homelabv1.Step, failure error) bool {
 	if failure == nil || interrupted || !removesKernels(s) {
 		return false
 	}
-	pr.count(func(*homelabv1.Summary) { pr.needless++ })
-	pr.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Note: action.Needless, Text: action.Describe(s) + ": left for the next update"})
+	pr.updateSummary(func(*homelabv1.Summary) { pr.needless++ })
+	pr.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Note: action.Needless, Text: action.Describe(s) + ": left for the next update"})
 	why := human.FirstLine(remediation.TextOf(failure).Fact())
 	pr.warn(s, "the old kernels of "+records.MachineOf(s).Name()+" were not removed: "+why+"; to remove them, run on that machine: apt autoremove")
 	return true

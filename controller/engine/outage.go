@@ -48,7 +48,7 @@ func (pr *progress) findOutages(p *homelabv1.Plan, restores bool) (all []outage)
 			case a == homelabv1.Action_ACTION_LEAVE && !done:
 				o.mayHaveLeft = o.mayHaveLeft || ran
 				o.lacksRemoval = true
-			case removes(s):
+			case isRemovalStep(s):
 				o.irreversible = o.irreversible || ran
 				o.lacksRemoval = o.lacksRemoval || !done
 			case a == homelabv1.Action_ACTION_START, a == homelabv1.Action_ACTION_RESTORE:
@@ -66,8 +66,8 @@ func (pr *progress) findOutages(p *homelabv1.Plan, restores bool) (all []outage)
 	return all
 }
 
-// removes reports whether a step takes something from a guest that a start does not bring back.
-func removes(s *homelabv1.Step) bool {
+// isRemovalStep reports whether a step takes something from a guest that a start does not bring back.
+func isRemovalStep(s *homelabv1.Step) bool {
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_LEAVE, homelabv1.Action_ACTION_CLEAN, homelabv1.Action_ACTION_DESTROY:
 		return true

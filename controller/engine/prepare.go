@@ -23,7 +23,7 @@ func (sr *stageRun) prepare(ctx context.Context, w fleet.State, p *homelabv1.Pla
 		return err
 	}
 	if sr.recorder.journal.spec == "" && len(w.Others) > 0 { // a new or renamed Spec is stored only now
-		if sr.recorder.journal.spec, err = sr.recorder.advisedSpec(ctx); err != nil {
+		if sr.recorder.journal.spec, err = sr.recorder.specNameForFixes(ctx); err != nil {
 			return err
 		}
 	}
@@ -39,7 +39,7 @@ func (sr *stageRun) prepare(ctx context.Context, w fleet.State, p *homelabv1.Pla
 	if err := sr.specs.chooseVersion(ctx, w, p); err != nil {
 		return err
 	}
-	if err := sr.write(ctx, w, correct.Writes(w.Guests, w.CorrectedGuests, w.FormerNames)...); err != nil {
+	if err := sr.writeGuestRecords(ctx, w, correct.Writes(w.Guests, w.CorrectedGuests, w.FormerNames)...); err != nil {
 		return err
 	}
 	for _, name := range w.CorrectedImages {
@@ -51,10 +51,10 @@ func (sr *stageRun) prepare(ctx context.Context, w fleet.State, p *homelabv1.Pla
 	if err := sr.forgetEndedCordons(ctx, w); err != nil {
 		return err
 	}
-	if err := sr.drains.begin(ctx, w, p.GetDrain()); err != nil {
+	if err := sr.drains.recordDrainStart(ctx, w, p.GetDrain()); err != nil {
 		return err
 	}
-	if err := sr.maintenance.begin(w, p); err != nil {
+	if err := sr.maintenance.recordRunStart(w, p); err != nil {
 		return err
 	}
 
@@ -73,15 +73,15 @@ func (sr *stageRun) forgetEndedCordons(ctx context.Context, w fleet.State) error
 		if node := sr.fleet.Assess(sr.req.Spec, w).NodeOf(name); node == nil || node.GetCordoned() {
 			continue
 		}
-		if err := sr.write(ctx, w, records.Uncordoned(name)); err != nil {
+		if err := sr.writeGuestRecords(ctx, w, records.Uncordoned(name)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// write stores writes to the records of guests, and updates those in w.
-func (sr *stageRun) write(ctx context.Context, w fleet.State, writes ...records.Write) error {
+// writeGuestRecords stores writes to the records of guests, and updates those in w.
+func (sr *stageRun) writeGuestRecords(ctx context.Context, w fleet.State, writes ...records.Write) error {
 	for _, write := range writes {
 		rec, ok, err := sr.fleet.Store.Guests.Write(ctx, sr.lock, write)
 		if err != nil {
@@ -107,7 +107,7 @@ func (sr *stageRun) forgetDeletedGuests(w fleet.State) {
 		return
 	}
 	for _, g := range sr.fleet.Assess(sr.req.Spec, w).ObsoleteRecords() {
-		if err := sr.write(sr.life, w, records.Delete(g.Name)); err != nil {
+		if err := sr.writeGuestRecords(sr.life, w, records.Delete(g.Name)); err != nil {
 			sr.fleet.Log.Warn("deleted guest not forgotten", "guest", g.Name, "error", err)
 		}
 	}

@@ -38,15 +38,15 @@ func newProgress() *progress {
 	return &progress{deferred: map[string]string{}, reboots: map[string]bool{}, mayHaveRun: map[*homelabv1.Step]bool{}}
 }
 
-// count changes the summary, with mu held.
-func (pr *progress) count(change func(*homelabv1.Summary)) {
+// updateSummary changes the summary, with mu held.
+func (pr *progress) updateSummary(change func(*homelabv1.Summary)) {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
 	change(&pr.sum)
 }
 
-// flawless reports whether nothing has failed, was skipped or was refused.
-func (pr *progress) flawless() bool {
+// isFlawless reports whether nothing has failed, was skipped or was refused.
+func (pr *progress) isFlawless() bool {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
 	return pr.sum.GetFailed()+pr.sum.GetSkipped()+pr.sum.GetRefused() == 0
@@ -67,11 +67,11 @@ func (pr *progress) hasDone(guest string, actions ...homelabv1.Action) bool {
 }
 
 func (pr *progress) reportSkipped(s *homelabv1.Step, reason string) {
-	pr.count(func(sum *homelabv1.Summary) {
+	pr.updateSummary(func(sum *homelabv1.Summary) {
 		sum.Skipped++
 		pr.leftUndone = cmp.Or(pr.leftUndone, reason)
 	})
-	pr.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Phase: action.Of(s.GetAction()).Phase, Text: action.Describe(s) + " was not started: " + reason})
+	pr.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Phase: action.Of(s.GetAction()).Phase, Text: action.Describe(s) + " was not started: " + reason})
 }
 
 // reportAbandoned reports a step that was only waiting when its run was interrupted, and what continues without the
@@ -79,18 +79,18 @@ func (pr *progress) reportSkipped(s *homelabv1.Step, reason string) {
 func (pr *progress) reportAbandoned(s *homelabv1.Step, took *durationpb.Duration) {
 	i := action.Of(s.GetAction())
 	left := fmt.Sprintf("%s continues %s in the background", s.GetGuest(), cmp.Or(i.ContinuingPhase, i.Phase))
-	pr.count(func(sum *homelabv1.Summary) {
+	pr.updateSummary(func(sum *homelabv1.Summary) {
 		sum.Skipped++
 		pr.abandoned = append(pr.abandoned, left)
 	})
-	pr.report(s, &homelabv1.Event{
+	pr.reportStepEvent(s, &homelabv1.Event{
 		Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Phase: i.Phase, Took: took,
 		Text: fmt.Sprintf("%s: %s; %s", action.Describe(s), errAbandoned, left),
 	})
 }
 
-// report adds an event about a step.
-func (pr *progress) report(s *homelabv1.Step, e *homelabv1.Event) {
+// reportStepEvent adds an event about a step.
+func (pr *progress) reportStepEvent(s *homelabv1.Step, e *homelabv1.Event) {
 	e.Step = s.GetId()
 	e.Guest = s.GetGuest()
 	e.Host = s.GetHost()
@@ -104,12 +104,12 @@ func (pr *progress) reportNote(guest string, kind homelabv1.NoteKind, text strin
 // warnf adds a warning, with the fixes among its arguments. guest may be empty.
 func (pr *progress) warnf(guest, format string, args ...any) {
 	note := &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Guest: guest, Note: noteName(homelabv1.NoteKind_NOTE_KIND_WARNING)}
-	pr.emit(worded(note, remediation.Textf(format, args...)))
+	pr.emit(setEventText(note, remediation.Textf(format, args...)))
 }
 
 // warn adds a warning about a step, which hlctl repeats at the end of the run.
 func (pr *progress) warn(s *homelabv1.Step, text string) {
-	pr.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Text: text, Note: noteName(homelabv1.NoteKind_NOTE_KIND_WARNING)})
+	pr.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Text: text, Note: noteName(homelabv1.NoteKind_NOTE_KIND_WARNING)})
 }
 
 // noteName returns a note's kind in lower case: skipped, refused...
@@ -117,8 +117,8 @@ func noteName(k homelabv1.NoteKind) string {
 	return human.Word(k, "NOTE_KIND_")
 }
 
-// worded gives an event its text and its fixes.
-func worded(e *homelabv1.Event, text remediation.Text) *homelabv1.Event {
+// setEventText gives an event its text and its fixes.
+func setEventText(e *homelabv1.Event, text remediation.Text) *homelabv1.Event {
 	e.Text, e.WaysOut = text.Fields()
 	return e
 }

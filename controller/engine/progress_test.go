@@ -38,9 +38,9 @@ func TestRestartIsNeedlessUnlessTheInstallationAsksForIt(t *testing.T) {
 	pr, _ := recordedProgress()
 	stop := webStep(homelabv1.Action_ACTION_STOP)
 	stop.IfRebootNeeded = true
-	expect.Equal(t, "needless at first", pr.leaveOutIfNeedless(stop), true)
-	expect.Equal(t, "flawless", pr.flawless(), true)
+	expect.Equal(t, "needless at first", pr.skipIfUnneeded(stop), true)
+	expect.Equal(t, "flawless", pr.isFlawless(), true)
 
 	pr.learnOfReboot(webStep(homelabv1.Action_ACTION_INSTALL), &agentv1.StepResult{Learned: &agentv1.Learned{RebootNeeded: "for a kernel"}})
-	expect.Equal(t, "needless with a new kernel", pr.leaveOutIfNeedless(stop), false)
+	expect.Equal(t, "needless with a new kernel", pr.skipIfUnneeded(stop), false)
 }

@@ -38,9 +38,9 @@ type recorder struct {
 	journal *journal                // nil until begin
 }
 
-// begin gives the run its number, its record and its journal. A second call does nothing.
+// beginRun gives the run its number, its record and its journal. A second call does nothing.
 // restoring is the snapshot, if the run is the second stage of a restore.
-func (rc *recorder) begin(ctx context.Context, restoring string) error {
+func (rc *recorder) beginRun(ctx context.Context, restoring string) error {
 	if rc.record != nil {
 		return nil
 	}
@@ -50,7 +50,7 @@ func (rc *recorder) begin(ctx context.Context, restoring string) error {
 	if restoring != "" {
 		what = request.Stage{Request: request.Request{What: "restore " + restoring}, Number: 2, Resumed: rc.req.Resumed}.Description()
 	}
-	specName, err := rc.advisedSpec(ctx)
+	specName, err := rc.specNameForFixes(ctx)
 	if err != nil {
 		return err
 	}
@@ -91,8 +91,8 @@ func (rc *recorder) recordGuests(guests map[string]bool) {
 	}
 }
 
-// complete stores the end of a run that executed its plan. interrupted and next may be nil.
-func (rc *recorder) complete(ctx context.Context, sum *homelabv1.Summary, interrupted error, next *request.Stage) {
+// completeRun stores the end of a run that executed its plan. interrupted and next may be nil.
+func (rc *recorder) completeRun(ctx context.Context, sum *homelabv1.Summary, interrupted error, next *request.Stage) {
 	state := FinalState(sum)
 	text := auditSummary(rc.record.GetRun(), sum)
 	if interrupted != nil {
@@ -113,9 +113,9 @@ func (rc *recorder) complete(ctx context.Context, sum *homelabv1.Summary, interr
 	rc.finishRecord(state, remediation.Text{Words: text, Ways: remediation.In(interrupted)}, sum)
 }
 
-// abort completes the record, if there is one, of a run that starts no step. err says why; it is nil if the plan has
+// abortRun completes the record, if there is one, of a run that starts no step. err says why; it is nil if the plan has
 // changed. abort returns the error for the caller.
-func (rc *recorder) abort(ctx context.Context, err error) error {
+func (rc *recorder) abortRun(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		err = stopReason(ctx) // err only names the call that was cut off
 	}
@@ -144,7 +144,7 @@ func (rc *recorder) abort(ctx context.Context, err error) error {
 func (rc *recorder) finishRecord(state string, text remediation.Text, sum *homelabv1.Summary) {
 	f := rc.fleet
 	now := rc.fleet.Now()
-	rc.journal.add(worded(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_RUN_ENDED, Took: durationpb.New(now.Sub(rc.began))}, text))
+	rc.journal.add(setEventText(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_RUN_ENDED, Took: durationpb.New(now.Sub(rc.began))}, text))
 	rc.journal.close()
 	rc.record.State = state
 	rc.record.Ended = timestamppb.New(now)
@@ -172,8 +172,8 @@ func FinalState(sum *homelabv1.Summary) string {
 	return store.StateFailed
 }
 
-// advisedSpec returns the Spec name that the run's fixes need. It is empty for the only Spec, and for one that --spec would not find.
-func (rc *recorder) advisedSpec(ctx context.Context) (string, error) {
+// specNameForFixes returns the Spec name that the run's fixes need. It is empty for the only Spec, and for one that --spec would not find.
+func (rc *recorder) specNameForFixes(ctx context.Context) (string, error) {
 	set, err := rc.fleet.Specs(ctx)
 	if err != nil {
 		return "", err
@@ -193,7 +193,7 @@ func (rc *recorder) reportPlan(p *homelabv1.Plan) {
 	rc.addPlanToGuestEvents(p)
 
 	for _, n := range p.GetNotes() {
-		rc.progress.count(func(sum *homelabv1.Summary) {
+		rc.progress.updateSummary(func(sum *homelabv1.Summary) {
 			switch n.GetKind() {
 			case homelabv1.NoteKind_NOTE_KIND_UNCHANGED:
 				sum.Unchanged++

@@ -18,8 +18,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// planning makes the plan of a stage under the run lock, and compares it with what was confirmed.
-type planning struct {
+// stagePlanner makes the plan of a stage under the run lock, and compares it with what was confirmed.
+type stagePlanner struct {
 	fleet       *fleet.Fleet
 	planner     *request.Planner
 	timing      *Timing
@@ -35,7 +35,7 @@ type planning struct {
 // planWhenIdle observes and plans. Before it returns the plan, it waits for the steps of an earlier run, for Proxmox
 // locks and tasks on our guests, for an unreachable cluster, and for symptoms that must persist before the planner
 // acts on them. Each wait has a limit, and a pause ends it.
-func (pl *planning) planWhenIdle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) {
+func (pl *stagePlanner) planWhenIdle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) {
 	if p, w := pl.planner.TakeIdlePlan(pl.req.Request); p != nil {
 		pl.fleet.TrackGuests(ctx, pl.req.Spec, &w, true)
 		return w, p, nil
@@ -68,7 +68,7 @@ func (pl *planning) planWhenIdle(ctx context.Context) (fleet.State, *homelabv1.P
 
 		wait := waiting{interval: pl.timing.Poll}
 		if steps := fleet.StepsInFlight(w.Hosts); len(steps) > 0 {
-			wait.text = waitingFor(steps[0])
+			wait.text = waitingText(steps[0])
 			wait.until = flight
 			wait.key = wait.text
 		} else if note := busyNote(p); note != "" {
@@ -78,7 +78,7 @@ func (pl *planning) planWhenIdle(ctx context.Context) (fleet.State, *homelabv1.P
 		} else if !pl.req.Options.Heal {
 			wait = pl.evidenceWait(p, deadlines)
 		}
-		if why := pl.silenceBehind(p, w); why != "" && wait.text == "" {
+		if why := pl.unreachableReason(p, w); why != "" && wait.text == "" {
 			answerBy = cmp.Or(answerBy, pl.fleet.Now().Add(pl.timing.Answer))
 			wait = waiting{key: "silence", text: why, until: answerBy, interval: pl.timing.Poll}
 		}
@@ -94,7 +94,7 @@ func (pl *planning) planWhenIdle(ctx context.Context) (fleet.State, *homelabv1.P
 
 		if wait.key != reported {
 			reported = wait.key
-			if err := pl.recorder.begin(ctx, pl.restoring); err != nil {
+			if err := pl.recorder.beginRun(ctx, pl.restoring); err != nil {
 				return fleet.State{}, nil, err
 			}
 			pl.recorder.journal.add(&homelabv1.Event{
@@ -109,7 +109,7 @@ func (pl *planning) planWhenIdle(ctx context.Context) (fleet.State, *homelabv1.P
 
 // noteAwaited records the guests that the run waits for. A person who saw the plan expects that steps for them may
 // follow, but not for a healthy guest that is only busy.
-func (pl *planning) noteAwaited(p *homelabv1.Plan, w fleet.State) {
+func (pl *stagePlanner) noteAwaited(p *homelabv1.Plan, w fleet.State) {
 	pl.awaited = make(map[string]bool)
 	unwell := make(map[string]bool)
 	for _, g := range pl.fleet.Assess(pl.req.Spec, w).Guests {
@@ -139,7 +139,7 @@ type waiting struct {
 
 // evidenceWait returns the wait for symptoms that must persist before the planner acts on them. until keeps the
 // first deadline of each guest, so that a symptom that comes and goes cannot delay the run for ever.
-func (pl *planning) evidenceWait(p *homelabv1.Plan, until map[string]time.Time) waiting {
+func (pl *stagePlanner) evidenceWait(p *homelabv1.Plan, until map[string]time.Time) waiting {
 	wait := waiting{interval: pl.timing.EvidencePoll}
 	var keys, texts []string
 	for _, n := range p.GetNotes() {
@@ -186,7 +186,7 @@ func busyNote(p *homelabv1.Plan) string {
 }
 
 // checkChoices refuses choices that rest on a Spec which another run has replaced since.
-func (pl *planning) checkChoices(w fleet.State) error {
+func (pl *stagePlanner) checkChoices(w fleet.State) error {
 	if pl.req.Defaulting != nil && pl.req.Number == 1 && pl.req.Defaulting.After != w.LastSpec {
 		return errdefs.Errorf(errdefs.ErrBusy, "nothing was changed: another apply has just changed the Spec; run the same command again")
 	}
@@ -194,7 +194,7 @@ func (pl *planning) checkChoices(w fleet.State) error {
 }
 
 // checkUnattended refuses a run that no person waits for, if another run has changed its Spec since it was planned.
-func (pl *planning) checkUnattended(w fleet.State) error {
+func (pl *stagePlanner) checkUnattended(w fleet.State) error {
 	if !pl.req.Unattended {
 		return nil
 	}
@@ -205,7 +205,7 @@ func (pl *planning) checkUnattended(w fleet.State) error {
 }
 
 // checkWindow refuses a run in a window that another controller has used meanwhile.
-func (pl *planning) checkWindow(ctx context.Context, w fleet.State) error {
+func (pl *stagePlanner) checkWindow(ctx context.Context, w fleet.State) error {
 	if !pl.req.Options.Op.InWindow() {
 		return nil
 	}
@@ -217,16 +217,16 @@ func (pl *planning) checkWindow(ctx context.Context, w fleet.State) error {
 }
 
 // checkOwners refuses the names that another Spec has taken since the request was checked.
-func (pl *planning) checkOwners(w fleet.State) error {
+func (pl *stagePlanner) checkOwners(w fleet.State) error {
 	if len(pl.req.Text) == 0 || w.Specs.Own.Name != pl.req.Spec.Name {
 		return nil // a rename needs its own confirmation
 	}
 	return w.Specs.RefuseTakeover(pl.req.Spec, true)
 }
 
-// rolls reports whether the request updates working nodes one at a time. Any other request may be the repair that an
+// isRollingRequest reports whether the request updates working nodes one at a time. Any other request may be the repair that an
 // unreachable cluster needs.
-func (pl *planning) rolls() bool {
+func (pl *stagePlanner) isRollingRequest() bool {
 	op := pl.req.Options.Op
 	if op == nil || op.WithoutQuorum {
 		return false
@@ -234,8 +234,8 @@ func (pl *planning) rolls() bool {
 	return op.Maintenance != nil || op.Is(assess.OpDrain, assess.OpUpgrade, assess.OpRecreateOutdated)
 }
 
-// silenceBehind says what is unreachable and may cause p to lack steps. It returns "" if the run does not wait for that.
-func (pl *planning) silenceBehind(p *homelabv1.Plan, w fleet.State) string {
+// unreachableReason says what is unreachable and may cause p to lack steps. It returns "" if the run does not wait for that.
+func (pl *stagePlanner) unreachableReason(p *homelabv1.Plan, w fleet.State) string {
 	changed := pl.req.Digest != "" && pl.req.Digest != p.GetDigest()
 	lostItsSteps := changed && len(p.GetSteps()) == 0 && !pl.req.Unattended
 	mayLackSteps := changed || (pl.req.IsLater() && len(goal.BlockedGuests(p)) > 0)
@@ -244,7 +244,7 @@ func (pl *planning) silenceBehind(p *homelabv1.Plan, w fleet.State) string {
 		return ""
 	case stalled != "" && mayLackSteps:
 		return stalled
-	case !pl.rolls() && !lostItsSteps:
+	case !pl.isRollingRequest() && !lostItsSteps:
 		return ""
 	case len(goal.BlockedGuests(p)) > 0:
 		return pl.fleet.Assess(pl.req.Spec, w).AnySilence()

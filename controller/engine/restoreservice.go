@@ -30,7 +30,7 @@ func (sr *stageRun) restoreService(before fleet.State, p *homelabv1.Plan) {
 	inner.progress = newProgress()
 	inner.progress.emit = sr.progress.reportRollback
 	inner.setUpSteps(sr.life, w, back, sr.run.fence)
-	inner.run.schedule(sr.life, w, back)
+	inner.run.runSteps(sr.life, w, back)
 
 	stayDown := goal.BlockedGuests(back)
 	for _, s := range back.GetSteps() {
@@ -39,7 +39,7 @@ func (sr *stageRun) restoreService(before fleet.State, p *homelabv1.Plan) {
 	for _, o := range reversible {
 		if slices.Contains(w.Request.Op.On(), o.guest) && !stayDown[o.guest] {
 			sr.down = slices.DeleteFunc(sr.down, func(down outage) bool { return down == o })
-			sr.progress.report(o.stop, &homelabv1.Event{
+			sr.progress.reportStepEvent(o.stop, &homelabv1.Event{
 				Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: noteName(homelabv1.NoteKind_NOTE_KIND_INFO), Text: o.guest + " is back in service",
 			})
 		}

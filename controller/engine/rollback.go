@@ -60,15 +60,15 @@ func mayHaveStoppedGuests(s *homelabv1.Step) bool {
 	return s.GetAction() == homelabv1.Action_ACTION_STOP || s.GetAction() == homelabv1.Action_ACTION_REBOOT
 }
 
-// end ends the drain of a host that was not rebooted, if the Spec's guests are back. The last stage counts the reboot as
+// endDrain ends the drain of a host that was not rebooted, if the Spec's guests are back. The last stage counts the reboot as
 // skipped, because scripts read only the last summary.
-func (rb *rollback) end(w fleet.State, lastStage bool) {
+func (rb *rollback) endDrain(w fleet.State, lastStage bool) {
 	host := rb.op.Host
-	if rb.progress.flawless() {
+	if rb.progress.isFlawless() {
 		rb.leaveDrain(w, host)
 	}
 	if lastStage && !rb.op.Maintenance.Preliminary {
-		rb.progress.count(func(sum *homelabv1.Summary) { sum.Skipped++ })
+		rb.progress.updateSummary(func(sum *homelabv1.Summary) { sum.Skipped++ })
 		rb.progress.warnf("", "%s was not rebooted\n%v", host, remediation.Status.To("to see what is left to do"))
 	}
 }

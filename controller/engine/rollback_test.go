@@ -103,7 +103,7 @@ func TestRollbackEndsTheDrainWhenTheGuestsAreBack(t *testing.T) {
 		pr.sum.Failed = c.failed
 		rb, f := newRollback(t, pr)
 
-		rb.end(fleet.State{}, c.lastStage)
+		rb.endDrain(fleet.State{}, c.lastStage)
 		expect.Equal(t, name+": drained", f.drained, c.drained)
 		expect.Equal(t, name+": skipped", pr.sum.GetSkipped(), c.skipped)
 	}

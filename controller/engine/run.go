@@ -49,8 +49,8 @@ type run struct {
 	workloads   *workloadGuard
 }
 
-// schedule runs the steps of p in their order. It returns when each has ended or was skipped.
-func (r *run) schedule(ctx context.Context, w fleet.State, p *homelabv1.Plan) {
+// runSteps runs the steps of p in their order. It returns when each has ended or was skipped.
+func (r *run) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Plan) {
 	if len(p.GetSteps()) > 0 {
 		limits := func(host string) creationLimits { return creationLimitsOf(r.req.Spec.Hosts[host], w.Hosts[host]) }
 		q := &scheduler{do: r.runStep, skip: r.progress.reportSkipped, pauseReason: r.poller.pauseReason, limiter: newCreationLimiter(p.GetSteps(), limits)}
@@ -60,28 +60,28 @@ func (r *run) schedule(ctx context.Context, w fleet.State, p *homelabv1.Plan) {
 }
 
 // runStep runs one step, records its result, and reports it.
-func (r *run) runStep(s *homelabv1.Step) outcome {
+func (r *run) runStep(s *homelabv1.Step) stepOutcome {
 	r.dispatch.Workloads.Reach(s)
-	if r.progress.leaveOutIfNeedless(s) {
-		return outcome{}
+	if r.progress.skipIfUnneeded(s) {
+		return stepOutcome{}
 	}
-	if why := r.window.whyNoTurn(s); why != "" {
-		return outcome{stops: why}
+	if why := r.window.whyNoNodeUpdate(s); why != "" {
+		return stepOutcome{stops: why}
 	}
 
 	start := r.fleet.Now()
 	phase := action.Of(s.GetAction()).Phase
-	r.progress.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Phase: phase, Text: action.Describe(s) + reasonOf(s), Expected: r.times.expected(s)})
+	r.progress.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Phase: phase, Text: action.Describe(s) + reasonOf(s), Expected: r.times.expectedDuration(s)})
 	span := r.span.Child("step "+phase, "step", s.GetId(), "guest", s.GetGuest(), "host", s.GetHost())
 
 	var result *agentv1.StepResult
-	v := outcome{err: r.specs.markRestoreStarted(r.life, s)}
+	v := stepOutcome{err: r.specs.markRestoreStarted(r.life, s)}
 	if v.err == nil {
-		result, v = r.workloads.carryOut(s, func() (*agentv1.StepResult, outcome) { return r.sendWithRetries(s, span) })
+		result, v = r.workloads.carryOut(s, func() (*agentv1.StepResult, stepOutcome) { return r.sendWithRetries(s, span) })
 	}
 	span.End(v.err)
 	if why, stopped := errors.AsType[stoppedError](v.err); stopped {
-		return outcome{stops: why.Error()}
+		return stepOutcome{stops: why.Error()}
 	}
 
 	if err := r.dispatch.Results.RecordAttempt(r.life, s, v.err); err != nil && v.err == nil {
@@ -93,10 +93,10 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 		r.workloads.noteOverride(s, stayed)
 	}
 	if r.workloads.deferRestart(s, v.err) || r.progress.keepKernels(s, v.err) {
-		return outcome{}
+		return stepOutcome{}
 	}
 
-	v.err = refuseIfKept(s, v.err)
+	v.err = addDrainBlockedFixes(s, v.err)
 	if v.err == nil {
 		v.err = r.dispatch.Results.Record(r.life, s, result.GetLearned())
 	}
@@ -124,18 +124,18 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 func (r *run) stepDone(s *homelabv1.Step, result *agentv1.StepResult, lasted time.Duration) {
 	r.metrics.StepEnded(s.GetAction(), gauges.Done, lasted)
 	r.times.add(s, lasted)
-	r.progress.count(func(sum *homelabv1.Summary) {
+	r.progress.updateSummary(func(sum *homelabv1.Summary) {
 		sum.Done++
 		r.progress.succeeded = append(r.progress.succeeded, s)
 		r.progress.learnOfReboot(s, result)
 	})
 
 	text := cmp.Or(result.GetText(), action.Describe(s))
-	r.progress.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_DONE, Phase: action.Of(s.GetAction()).Phase, Text: text, Took: durationpb.New(lasted)})
+	r.progress.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_DONE, Phase: action.Of(s.GetAction()).Phase, Text: text, Took: durationpb.New(lasted)})
 }
 
 // stepFailed cleans up after a step that has failed, and counts and reports it.
-func (r *run) stepFailed(s *homelabv1.Step, v outcome, lasted time.Duration) {
+func (r *run) stepFailed(s *homelabv1.Step, v stepOutcome, lasted time.Duration) {
 	phase := action.Of(s.GetAction()).Phase
 	if errors.Is(v.err, store.ErrLockLost) {
 		r.fleet.Log.Warn("step handed to the run that now has the lock", "step", s.GetId())
@@ -154,14 +154,14 @@ func (r *run) stepFailed(s *homelabv1.Step, v outcome, lasted time.Duration) {
 		}
 	}
 
-	r.progress.count(func(sum *homelabv1.Summary) {
+	r.progress.updateSummary(func(sum *homelabv1.Summary) {
 		sum.Failed++
 		if sum.GetFailed() == 1 {
 			r.progress.leftUndone = action.Describe(s) + ": " + remediation.TextOf(v.err).Fact()
 		}
 		r.progress.failed = append(r.progress.failed, s)
 	})
-	r.progress.report(s, worded(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_FAILED, Phase: phase, Took: durationpb.New(lasted)}, r.describeFailure(s, v.err)))
+	r.progress.reportStepEvent(s, setEventText(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_FAILED, Phase: phase, Took: durationpb.New(lasted)}, r.describeFailure(s, v.err)))
 }
 
 func reasonOf(s *homelabv1.Step) string {
@@ -187,7 +187,7 @@ func (r *run) sendUnplanned(w fleet.State, p *homelabv1.Plan, s *homelabv1.Step)
 	if err != nil {
 		return err
 	}
-	result, err := r.call(r.life, s, req, emit)
+	result, err := r.callAgent(r.life, s, req, emit)
 	if err != nil {
 		return err
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 )
 
-// outcome is how a step ended.
-type outcome struct {
+// stepOutcome is how a step ended.
+type stepOutcome struct {
 	err error
 	// hostDown is why no other step should start on the same host; empty if the host answers.
 	hostDown string
@@ -25,7 +25,7 @@ type outcome struct {
 // unless they run despite it. So are the remaining steps of a host that has stopped answering. When ctx ends, no new step starts, and run
 // returns after the running steps.
 type scheduler struct {
-	do          func(*homelabv1.Step) outcome          // called on a new goroutine for each step
+	do          func(*homelabv1.Step) stepOutcome      // called on a new goroutine for each step
 	skip        func(s *homelabv1.Step, reason string) // called on the goroutine of run
 	pauseReason func() string                          // asked before each step: a reason stops the scheduler; may be nil
 	limiter     *creationLimiter                       // may be nil
@@ -41,15 +41,15 @@ type scheduler struct {
 	stopped    string // why no new step starts
 }
 
-// ended is a step with its outcome.
-type ended struct {
+// endedStep is a step with its outcome.
+type endedStep struct {
 	step *homelabv1.Step
-	outcome
+	stepOutcome
 }
 
 func (q *scheduler) run(ctx context.Context, steps []*homelabv1.Step) {
-	q.index(steps)
-	results := make(chan ended)
+	q.indexSteps(steps)
+	results := make(chan endedStep)
 	for {
 		if ctx.Err() != nil && q.stopped == "" {
 			q.stopped = stopReason(ctx).Error()
@@ -62,7 +62,7 @@ func (q *scheduler) run(ctx context.Context, steps []*homelabv1.Step) {
 		select {
 		case r := <-results:
 			q.running--
-			q.finish(r)
+			q.finishStep(r)
 		case <-q.cancelled(ctx):
 		}
 	}
@@ -71,7 +71,7 @@ func (q *scheduler) run(ctx context.Context, steps []*homelabv1.Step) {
 	// reported.
 	for _, s := range steps {
 		if _, open := q.missing[s.GetId()]; open {
-			q.drop(s, "it waits for a step that does not exist: "+strings.Join(s.GetAfter(), ", "))
+			q.skipWithDependents(s, "it waits for a step that does not exist: "+strings.Join(s.GetAfter(), ", "))
 		}
 	}
 }
@@ -84,7 +84,7 @@ func (q *scheduler) cancelled(ctx context.Context) <-chan struct{} {
 	return ctx.Done()
 }
 
-func (q *scheduler) index(steps []*homelabv1.Step) {
+func (q *scheduler) indexSteps(steps []*homelabv1.Step) {
 	q.byID = make(map[string]*homelabv1.Step, len(steps))
 	q.dependents = make(map[string][]*homelabv1.Step)
 	q.missing = make(map[string]int, len(steps))
@@ -109,26 +109,26 @@ func (q *scheduler) index(steps []*homelabv1.Step) {
 }
 
 // startReady starts the ready steps that may start, and skips those that never will.
-func (q *scheduler) startReady(results chan<- ended) {
+func (q *scheduler) startReady(results chan<- endedStep) {
 	for len(q.ready) > 0 {
 		s := q.ready[0]
 		q.ready = q.ready[1:]
 		switch {
-		case !q.open(s):
+		case !q.isPending(s):
 		case q.stopped != "":
-			q.drop(s, q.stopped)
+			q.skipWithDependents(s, q.stopped)
 		case q.down[s.GetHost()] != "":
-			q.drop(s, q.down[s.GetHost()])
+			q.skipWithDependents(s, q.down[s.GetHost()])
 		case s.GetGuest() != "" && q.working[s.GetGuest()]:
 			q.parked[s.GetGuest()] = append(q.parked[s.GetGuest()], s)
 		case q.stopNow():
-			q.drop(s, q.stopped)
+			q.skipWithDependents(s, q.stopped)
 		case !q.limiter.admit(s):
 		default:
 			delete(q.missing, s.GetId())
 			q.working[s.GetGuest()] = true
 			q.running++
-			go func() { results <- ended{s, q.do(s)} }()
+			go func() { results <- endedStep{s, q.do(s)} }()
 		}
 	}
 
@@ -136,7 +136,7 @@ func (q *scheduler) startReady(results chan<- ended) {
 		return
 	}
 	for id := range q.missing {
-		q.drop(q.byID[id], q.stopped)
+		q.skipWithDependents(q.byID[id], q.stopped)
 	}
 }
 
@@ -147,12 +147,12 @@ func (q *scheduler) stopNow() bool {
 	return q.stopped != ""
 }
 
-func (q *scheduler) open(s *homelabv1.Step) bool {
+func (q *scheduler) isPending(s *homelabv1.Step) bool {
 	_, open := q.missing[s.GetId()]
 	return open
 }
 
-func (q *scheduler) finish(r ended) {
+func (q *scheduler) finishStep(r endedStep) {
 	guest := r.step.GetGuest()
 	delete(q.working, guest)
 	q.ready = append(q.ready, q.parked[guest]...)
@@ -176,13 +176,13 @@ func (q *scheduler) finish(r ended) {
 	}
 
 	for _, d := range q.dependents[r.step.GetId()] {
-		q.release(d)
+		q.releaseDependent(d)
 	}
 }
 
-// release notes that one of the steps that s waits for is out of its way.
-func (q *scheduler) release(s *homelabv1.Step) {
-	if !q.open(s) {
+// releaseDependent notes that one of the steps that s waits for is out of its way.
+func (q *scheduler) releaseDependent(s *homelabv1.Step) {
+	if !q.isPending(s) {
 		return
 	}
 	q.missing[s.GetId()]--
@@ -191,12 +191,14 @@ func (q *scheduler) release(s *homelabv1.Step) {
 	}
 }
 
-// drop skips a step and all steps that depend on it.
-func (q *scheduler) drop(s *homelabv1.Step, reason string) { q.dropAfter(s, s.GetId(), reason) }
+// skipWithDependents skips a step and all steps that depend on it.
+func (q *scheduler) skipWithDependents(s *homelabv1.Step, reason string) {
+	q.dropAfter(s, s.GetId(), reason)
+}
 
 // dropAfter skips a step because of the step with the id cause.
 func (q *scheduler) dropAfter(s *homelabv1.Step, cause, reason string) {
-	if !q.open(s) {
+	if !q.isPending(s) {
 		return
 	}
 	delete(q.missing, s.GetId())
@@ -210,7 +212,7 @@ func (q *scheduler) dropAfter(s *homelabv1.Step, cause, reason string) {
 func (q *scheduler) passOn(s *homelabv1.Step, cause, reason string) {
 	for _, d := range q.dependents[s.GetId()] {
 		if slices.Contains(d.GetDespite(), cause) {
-			q.release(d)
+			q.releaseDependent(d)
 		} else {
 			q.dropAfter(d, cause, reason)
 		}

@@ -25,18 +25,18 @@ type diary struct {
 	start   time.Time
 	entries []string
 	took    map[string]time.Duration
-	fails   map[string]outcome
+	fails   map[string]stepOutcome
 	skipped map[string]string
 	working map[string]int
 	most    map[string]int // most steps at once per guest
 }
 
 func newDiary() *diary {
-	return &diary{start: time.Now(), took: map[string]time.Duration{}, fails: map[string]outcome{},
+	return &diary{start: time.Now(), took: map[string]time.Duration{}, fails: map[string]stepOutcome{},
 		skipped: map[string]string{}, working: map[string]int{}, most: map[string]int{}}
 }
 
-func (d *diary) do(s *homelabv1.Step) outcome {
+func (d *diary) do(s *homelabv1.Step) stepOutcome {
 	d.mu.Lock()
 	d.entries = append(d.entries, fmt.Sprintf("%s +%d", s.GetId(), int(time.Since(d.start).Seconds())))
 	d.working[s.GetGuest()]++
@@ -105,10 +105,10 @@ func TestHostsWorkInParallelAndServersJoinOneByOne(t *testing.T) {
 	})
 }
 
-func TestAFailureSkipsWhatDependsOnItAndNothingElse(t *testing.T) {
+func TestFailureSkipsOnlyDependentSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDiary()
-		d.fails["start/pve2/k3s-2"] = outcome{err: errors.New("no bridge")}
+		d.fails["start/pve2/k3s-2"] = stepOutcome{err: errors.New("no bridge")}
 		d.run(t.Context(), threeServers())
 		want := map[string]string{
 			"boot/pve2/k3s-2": "start k3s-2 on pve2 did not succeed",
@@ -121,10 +121,10 @@ func TestAFailureSkipsWhatDependsOnItAndNothingElse(t *testing.T) {
 	})
 }
 
-func TestASilentHostSkipsItsOtherSteps(t *testing.T) {
+func TestUnreachableHostSkipsItsOtherSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDiary()
-		d.fails["create/pve1/a"] = outcome{err: errors.New("x"), hostDown: "host pve1 fell silent"}
+		d.fails["create/pve1/a"] = stepOutcome{err: errors.New("x"), hostDown: "host pve1 fell silent"}
 		d.took["create/pve1/b"] = 5 * time.Second
 		d.run(t.Context(), []*homelabv1.Step{
 			step("create/pve1/a"), step("create/pve1/b"), step("start/pve1/b", "create/pve1/b"), step("create/pve2/c"), step("start/pve2/c", "create/pve2/c"),
@@ -171,7 +171,7 @@ func TestEveryStepIsDecidedOnceInOrder(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.IntRange(0, 12).Draw(rt, "n")
 		var steps []*homelabv1.Step
-		fails := map[string]outcome{}
+		fails := map[string]stepOutcome{}
 		for i := range n {
 			var after []string
 			for j := range i {
@@ -184,7 +184,7 @@ func TestEveryStepIsDecidedOnceInOrder(t *testing.T) {
 			s := step(fmt.Sprintf("create/%d/%s", i, guest), after...)
 			steps = append(steps, s)
 			if rapid.IntRange(0, 4).Draw(rt, "fails") == 0 {
-				fails[s.GetId()] = outcome{err: errors.New("x")}
+				fails[s.GetId()] = stepOutcome{err: errors.New("x")}
 			}
 		}
 
@@ -215,7 +215,7 @@ func TestEveryStepIsDecidedOnceInOrder(t *testing.T) {
 	})
 }
 
-func TestAStepIsNamedForPeople(t *testing.T) {
+func TestStepIsNamedForPeople(t *testing.T) {
 	for _, c := range []struct {
 		step *homelabv1.Step
 		want string
@@ -231,11 +231,11 @@ func TestAStepIsNamedForPeople(t *testing.T) {
 	}
 }
 
-func TestAStepRunsDespiteTheFailureThatItNames(t *testing.T) {
+func TestStepRunsDespiteTheFailureThatItNames(t *testing.T) {
 	for failing, want := range map[string][]string{"move-a": {"move-a +0", "move-b +1"}, "boot-a": {"boot-a +1", "move-a +0"}} {
 		synctest.Test(t, func(t *testing.T) {
 			d := newDiary()
-			d.fails[failing] = outcome{err: errors.New("no")}
+			d.fails[failing] = stepOutcome{err: errors.New("no")}
 			got := d.run(t.Context(), []*homelabv1.Step{
 				{Id: "move-a", Guest: "a"}, {Id: "boot-a", Guest: "a", After: []string{"move-a"}},
 				{Id: "move-b", Guest: "b", After: []string{"boot-a"}, Despite: []string{"move-a"}},

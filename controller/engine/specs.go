@@ -144,7 +144,7 @@ func (sr *specRecords) changeSpec(ctx context.Context, change func(*store.Spec) 
 // noteResult records that the run has destroyed its Spec, or has repaired what a restore left. It also forgets the Specs of
 // which nothing is left.
 func (sr *specRecords) noteResult() {
-	if sr.req.Unattended || !sr.progress.flawless() {
+	if sr.req.Unattended || !sr.progress.isFlawless() {
 		return
 	}
 
@@ -196,7 +196,7 @@ func (sr *specRecords) forgetEndedSpecs(ctx context.Context) error {
 // too. The journal must be closed, because it writes some of those.
 func (sr *specRecords) forgetSelftest(w fleet.State) {
 	destroysAll := sr.req.Is(assess.OpDestroy) && sr.req.Options.Op.All
-	if !destroysAll || !sr.req.OfSelftest() || !sr.progress.flawless() {
+	if !destroysAll || !sr.req.OfSelftest() || !sr.progress.isFlawless() {
 		return
 	}
 	owner := store.Owner{ID: sr.specID, Guests: slices.Concat(sr.req.Spec.GuestNames(), w.Specs.Own.Guests())}

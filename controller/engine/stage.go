@@ -45,7 +45,7 @@ type stageRun struct {
 
 	progress *progress
 	recorder *recorder
-	planning *planning
+	planning *stagePlanner
 
 	// prepare sets these.
 	specID      store.SpecID
@@ -64,44 +64,44 @@ type stageRun struct {
 func (sr *stageRun) execute(ctx context.Context) (*request.Stage, error) {
 	if sr.req.IsLater() {
 		// A later stage always gets a record, because the caller may no longer be there to learn why it did not start.
-		if err := sr.recorder.begin(context.WithoutCancel(ctx), ""); err != nil {
+		if err := sr.recorder.beginRun(context.WithoutCancel(ctx), ""); err != nil {
 			return nil, err
 		}
 	}
 	if sr.req.Expired != "" {
-		return nil, sr.recorder.abort(ctx, errdefs.Errorf(errdefs.ErrRefused, "the interrupted command was not resumed, because %s\n  %v", sr.req.Expired, sr.planning.toContinue("to see the plan and continue")))
+		return nil, sr.recorder.abortRun(ctx, errdefs.Errorf(errdefs.ErrRefused, "the interrupted command was not resumed, because %s\n  %v", sr.req.Expired, sr.planning.toContinue("to see the plan and continue")))
 	}
 
 	if sr.req.Number > 1 && !sr.req.Resumed {
 		sr.req.Patience.Report = sr.timing.Patience(sr.fleet, sr.progress.emit).Report
 		if err := sr.planner.Inspect(ctx, &sr.req.Request); err != nil {
-			return nil, sr.recorder.abort(ctx, err)
+			return nil, sr.recorder.abortRun(ctx, err)
 		}
 	}
 
 	sr.planning.keepToApproval()
 	w, p, err := sr.planning.planWhenIdle(ctx)
 	if err != nil {
-		return nil, sr.recorder.abort(ctx, err)
+		return nil, sr.recorder.abortRun(ctx, err)
 	}
 
 	changed, err := sr.planning.checkConfirmation(p)
 	switch {
 	case err != nil:
-		return nil, sr.recorder.abort(ctx, err)
+		return nil, sr.recorder.abortRun(ctx, err)
 	case changed:
 		defer sr.send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_ChangedPlan{ChangedPlan: p}})
 		rpc.SetAuditResult(ctx, "", "nothing was done: the plan has changed since it was shown")
-		return nil, sr.recorder.abort(ctx, nil)
+		return nil, sr.recorder.abortRun(ctx, nil)
 	case sr.req.Options.Heal && len(p.GetSteps()) == 0 && !w.HasRollingTaint(sr.req.Spec):
-		return nil, sr.recorder.abort(ctx, nil) // the guest has recovered by itself
+		return nil, sr.recorder.abortRun(ctx, nil) // the guest has recovered by itself
 	}
 
-	if err := sr.recorder.begin(ctx, sr.planning.restoring); err != nil {
+	if err := sr.recorder.beginRun(ctx, sr.planning.restoring); err != nil {
 		return nil, err
 	}
 	if err := sr.prepare(ctx, w, p); err != nil {
-		return nil, sr.recorder.abort(ctx, err)
+		return nil, sr.recorder.abortRun(ctx, err)
 	}
 
 	sr.send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Plan{Plan: p}})
@@ -115,7 +115,7 @@ func (sr *stageRun) execute(ctx context.Context) (*request.Stage, error) {
 func (sr *stageRun) conclude(ctx context.Context, w fleet.State, p *homelabv1.Plan) *request.Stage {
 	complete := sr.progress.hasDoneAll(p)
 	if p.GetForgetsCluster() {
-		complete = sr.progress.flawless() && sr.specs.forgetCluster(w)
+		complete = sr.progress.isFlawless() && sr.specs.forgetCluster(w)
 		if complete {
 			w.Cluster = sr.req.NextCluster()
 		}
@@ -141,21 +141,21 @@ func (sr *stageRun) conclude(ctx context.Context, w fleet.State, p *homelabv1.Pl
 
 		var next *request.Stage
 		if MayRollBack(ctx) {
-			sr.workloads.settle(sr.life, w)
+			sr.workloads.finishDrains(sr.life, w)
 			next = sr.goal.Cancel(*sr.req)
 		}
-		sr.end(ctx, w, reason, next) // the summary reports the interruption
+		sr.completeRun(ctx, w, reason, next) // the summary reports the interruption
 		return next
 	}
 
-	sr.workloads.settle(ctx, w)
+	sr.workloads.finishDrains(ctx, w)
 	if sr.req.Options.Op.RollsBack() {
-		sr.rollback.end(w, len(sr.req.Stages) == 0)
+		sr.rollback.endDrain(w, len(sr.req.Stages) == 0)
 	} else {
 		sr.drains.forgetReturned(w)
 	}
 
-	complete = sr.maintenance.end(w, p, complete)
+	complete = sr.maintenance.recordRunEnd(w, p, complete)
 	if sr.planning.restoring != "" && w.Cluster.GetCaHash() != "" {
 		sr.takeSnapshot(w, store.SnapshotStatus{}) // the last one holds the cluster that was discarded
 	} else if len(sr.progress.succeeded) > 0 && len(sr.progress.failed) == 0 {
@@ -166,9 +166,9 @@ func (sr *stageRun) conclude(ctx context.Context, w fleet.State, p *homelabv1.Pl
 		sr.specs.endRestore()
 	}
 	sr.specs.noteResult()
-	sr.window.end(p)
+	sr.window.recordWindowUsed(p)
 	next := sr.goal.Advance(sr.result(w, p, complete))
-	sr.end(ctx, w, nil, next)
+	sr.completeRun(ctx, w, nil, next)
 	return next
 }
 
@@ -178,7 +178,7 @@ func (sr *stageRun) result(w fleet.State, p *homelabv1.Plan, complete bool) Resu
 	_, follows := sr.req.Next(p)
 	if stopped != "" && (follows || len(sr.req.Stages) > 0) {
 		complete = false
-		sr.progress.count(func(sum *homelabv1.Summary) { sum.Skipped++ })
+		sr.progress.updateSummary(func(sum *homelabv1.Summary) { sum.Skipped++ })
 		sr.progress.reportNote("", homelabv1.NoteKind_NOTE_KIND_SKIPPED, "the remaining phases are skipped: "+stopped)
 	}
 	return Result{
@@ -198,7 +198,7 @@ func (sr *stageRun) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Pl
 	sr.recorder.recordGuests(guests)
 
 	sr.progress.mayStayOn = mayStayOn(w, p)
-	sr.run.schedule(ctx, w, p)
+	sr.run.runSteps(ctx, w, p)
 
 	if sr.progress.calledOffBy != nil && MayRollBack(ctx) {
 		sr.dropReboot(w)
@@ -216,12 +216,12 @@ func (sr *stageRun) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Pl
 // dropReboot ends the drain of a host that stays on, and changes the stages that follow.
 func (sr *stageRun) dropReboot(w fleet.State) {
 	op := sr.req.Options.Op
-	sr.drains.leave(w, op.Host)
+	sr.drains.endDrainForSpec(w, op.Host)
 	if err := sr.maintenance.change(records.HostMachine(op.Host), func(m *records.Maintenance) { m.ExpectBack("", time.Time{}) }); err != nil {
 		sr.fleet.Log.Warn("end of the turn not stored", "host", op.Host, "error", err)
 	}
 	sr.req.Stages = plan.WithoutReboot(slices.Concat([]plan.Stage{{Spec: sr.req.Spec, Op: op}}, sr.req.Stages))
-	sr.progress.report(sr.progress.calledOffBy, &homelabv1.Event{
+	sr.progress.reportStepEvent(sr.progress.calledOffBy, &homelabv1.Event{
 		Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: noteName(homelabv1.NoteKind_NOTE_KIND_INFO),
 		Text: op.Host + " is not rebooted, because it has no new kernel to boot",
 	})
@@ -264,18 +264,18 @@ func (sr *stageRun) whyResultUnknown(p *homelabv1.Plan, before, w fleet.State) s
 	}
 
 	switch {
-	case !sr.apiSilent(w):
+	case !sr.isAPIUnreachable(w):
 		return ""
 	case slices.ContainsFunc(p.GetSteps(), (*homelabv1.Step).GetEtcdFull):
-	case sr.apiSilent(before), cmp.Or(sr.fleet.Assess(sr.req.Spec, w).ClusterSilence(), w.SilenceSince(before.Hosts)) == "":
+	case sr.isAPIUnreachable(before), cmp.Or(sr.fleet.Assess(sr.req.Spec, w).ClusterSilence(), w.SilenceSince(before.Hosts)) == "":
 		return ""
 	}
 	return "the k3s API does not respond"
 }
 
-// apiSilent reports whether the k3s API does not answer, although a cluster is recorded and one of its servers runs
+// isAPIUnreachable reports whether the k3s API does not answer, although a cluster is recorded and one of its servers runs
 // on a host that answers.
-func (sr *stageRun) apiSilent(w fleet.State) bool {
+func (sr *stageRun) isAPIUnreachable(w fleet.State) bool {
 	sp := sr.req.Spec
 	if goesDown := sr.req.Is(assess.OpHostTurn) && sr.req.Options.Op.Reboot() != nil; goesDown {
 		return false
@@ -312,8 +312,8 @@ func stopReason(ctx context.Context) error {
 	return dispatch.ErrCancelled
 }
 
-// end completes the record of a run that executed its plan, and sends the summary. interrupted and next may be nil.
-func (sr *stageRun) end(ctx context.Context, w fleet.State, interrupted error, next *request.Stage) {
+// completeRun completes the record of a run that executed its plan, and sends the summary. interrupted and next may be nil.
+func (sr *stageRun) completeRun(ctx context.Context, w fleet.State, interrupted error, next *request.Stage) {
 	if next == nil && MayRollBack(ctx) {
 		sr.reportOutage(w)
 	}
@@ -321,14 +321,14 @@ func (sr *stageRun) end(ctx context.Context, w fleet.State, interrupted error, n
 	sum := proto.CloneOf(&sr.progress.sum)
 	sum.MutatingCalls = sr.recorder.journal.mutatingCalls()
 	sum.SomethingHealthy = slices.ContainsFunc(sr.fleet.Assess(sr.req.Spec, w).Guests, func(g *assess.Guest) bool { return g.Condition.Health == assess.Healthy })
-	sum.ApiSilent = sr.apiSilent(w)
+	sum.ApiSilent = sr.isAPIUnreachable(w)
 	sum.Continues = next != nil
 	if next != nil && next.AsGoal().IsMaintenance() {
 		sum.NextTitle = next.Options.Op.Maintenance.Title
 	}
 	sum.Took = durationpb.New(sr.fleet.Now().Sub(sr.recorder.began))
 
-	sr.recorder.complete(ctx, sum, interrupted, next)
+	sr.recorder.completeRun(ctx, sum, interrupted, next)
 	if interrupted == nil {
 		sr.specs.forgetSelftest(w)
 	}

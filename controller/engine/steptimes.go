@@ -30,8 +30,8 @@ func kindsOf(s *homelabv1.Step) []string {
 	return []string{verb + "/" + s.GetHost(), verb}
 }
 
-// expected returns nil if no earlier run had a step of the same kind.
-func (t *stepTimes) expected(s *homelabv1.Step) *durationpb.Duration {
+// expectedDuration returns nil if no earlier run had a step of the same kind.
+func (t *stepTimes) expectedDuration(s *homelabv1.Step) *durationpb.Duration {
 	for _, kind := range kindsOf(s) {
 		if d, ok := t.earlier[kind]; ok {
 			return durationpb.New(d)

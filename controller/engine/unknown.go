@@ -39,7 +39,7 @@ type poller struct {
 // awaitAnswer repeats ask while its result is unknown, for Timing.Answer.
 func (p *poller) awaitAnswer(s *homelabv1.Step, ask func() error) (err error) {
 	reported := ""
-	answered, stopped := p.until(p.timing.Answer, func() bool {
+	answered, stopped := p.waitUntil(p.timing.Answer, func() bool {
 		err = ask()
 		if errdefs.IsUnknown(err) {
 			p.reportWait(s, &reported, err)
@@ -60,7 +60,7 @@ func (p *poller) reportWait(s *homelabv1.Step, last *string, cause error) {
 		return
 	}
 	*last = why
-	p.progress.report(s, &homelabv1.Event{
+	p.progress.reportStepEvent(s, &homelabv1.Event{
 		Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: "waiting: " + why, Limit: durationpb.New(p.timing.Answer),
 	})
 }
@@ -71,8 +71,8 @@ func (p *poller) giveUp(cause error) error {
 	return errdefs.Unknownf("timed out after %s: %v", human.Span(p.timing.Answer), cause)
 }
 
-// until is wait.Until for a step. It returns an error if the run stops first.
-func (p *poller) until(limit time.Duration, holds func() bool) (held bool, stopped error) {
+// waitUntil is wait.Until for a step. It returns an error if the run stops first.
+func (p *poller) waitUntil(limit time.Duration, holds func() bool) (held bool, stopped error) {
 	poll := wait.Poll{Interval: func() time.Duration { return p.timing.Poll }, Limit: limit, Wake: p.stopped}
 	waited := false
 	poll.Until(context.Background(), func() bool {

@@ -12,7 +12,7 @@ import (
 func TestCtrlCAndAPauseEndTheWaitForAnAnswer(t *testing.T) {
 	t.Parallel()
 	for _, paused := range []bool{false, true} {
-		e, lock := locked(t)
+		e, lock := newLockedEngine(t)
 		stopped := make(chan struct{})
 		session := Session{Life: t.Context(), Goal: noGoal{}}
 		pr, _ := recordedProgress()

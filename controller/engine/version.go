@@ -24,7 +24,7 @@ func (sr *specRecords) chooseVersion(ctx context.Context, w fleet.State, p *home
 	if !w.Specs.Own.Written.Channel().Allows(version) || w.LastSpec.K3s.Version == version {
 		return nil
 	}
-	if has, _ := sr.membersHaveVersion(w); !has && len(p.GetSteps()) == 0 {
+	if has, _ := sr.anyNodeHasVersion(w); !has && len(p.GetSteps()) == 0 {
 		return nil
 	}
 	sr.versionBefore = w.LastSpec.K3s.Version
@@ -37,7 +37,7 @@ func (sr *specRecords) unchooseVersion(w fleet.State) {
 	if sr.versionBefore == "" || len(fleet.StepsInFlight(w.Hosts)) > 0 {
 		return
 	}
-	if has, known := sr.membersHaveVersion(w); has || !known {
+	if has, known := sr.anyNodeHasVersion(w); has || !known {
 		return
 	}
 	if err := sr.storeVersion(sr.life, sr.versionBefore); err != nil {
@@ -45,8 +45,8 @@ func (sr *specRecords) unchooseVersion(w fleet.State) {
 	}
 }
 
-// membersHaveVersion reports whether any node has the version of the run's Spec, and whether all nodes were seen.
-func (sr *specRecords) membersHaveVersion(w fleet.State) (has, known bool) {
+// anyNodeHasVersion reports whether any node has the version of the run's Spec, and whether all nodes were seen.
+func (sr *specRecords) anyNodeHasVersion(w fleet.State) (has, known bool) {
 	all, unseen := sr.fleet.Assess(sr.req.Spec, w).MemberVersions()
 	return slices.ContainsFunc(all, func(v k3s.Version) bool { return v.String() == sr.req.Spec.K3s.Version }), len(unseen) == 0
 }

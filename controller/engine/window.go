@@ -37,9 +37,9 @@ type updateWindow struct {
 	maintenance *maintenanceRecords
 }
 
-// whyNoTurn says why the update of another guest may not begin in a window, if s is the first step of that update.
+// whyNoNodeUpdate says why the update of another guest may not begin in a window, if s is the first step of that update.
 // An update that has begun is finished.
-func (uw *updateWindow) whyNoTurn(s *homelabv1.Step) string {
+func (uw *updateWindow) whyNoNodeUpdate(s *homelabv1.Step) string {
 	op := uw.req.Options.Op
 	switch {
 	case !op.InWindow() || s.GetAction() != homelabv1.Action_ACTION_INSTALL:
@@ -61,9 +61,9 @@ func (uw *updateWindow) whyNoTurn(s *homelabv1.Step) string {
 	return ""
 }
 
-// end stores that the run has used its window, and words its result. A person's update that does not fail lets windows be
+// recordWindowUsed stores that the run has used its window, and words its result. A person's update that does not fail lets windows be
 // used again.
-func (uw *updateWindow) end(p *homelabv1.Plan) {
+func (uw *updateWindow) recordWindowUsed(p *homelabv1.Plan) {
 	op := uw.req.Options.Op
 	failed := len(uw.progress.failed) > 0
 	if !op.Is(assess.OpUpdate, assess.OpHostTurn) || (len(goal.Blockers(p)) > 0 && !failed) {
@@ -86,7 +86,7 @@ func (uw *updateWindow) end(p *homelabv1.Plan) {
 // storeWindow stores that the window is used, at which guests it has failed, and which guests it has skipped.
 func (uw *updateWindow) storeWindow(p *homelabv1.Plan) (err error) {
 	op := uw.req.Options.Op
-	reasons := whyLeftOut(p)
+	reasons := whySkipped(p)
 	for guest := range installsIn(p) {
 		reasons[guest] = uw.progress.leftUndone
 	}

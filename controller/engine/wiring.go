@@ -15,7 +15,7 @@ func (e *Engine) newStageRun(s Session, req *request.Stage) *stageRun {
 	pauseReason := func() string { return s.pauseReason(f) }
 	progress := newProgress()
 	recorder := &recorder{fleet: f, life: s.Life, lock: s.Lock, req: req, send: s.Send, runEnded: e.runEnded, progress: progress, began: f.Now()}
-	planning := &planning{fleet: f, planner: e.planner, timing: &e.Timing, req: req, pauseReason: pauseReason, recorder: recorder}
+	planning := &stagePlanner{fleet: f, planner: e.planner, timing: &e.Timing, req: req, pauseReason: pauseReason, recorder: recorder}
 
 	return &stageRun{
 		fleet: f, planner: e.planner, timing: &e.Timing, metrics: e.Metrics,
@@ -63,7 +63,7 @@ func (sr *stageRun) setUpSteps(ctx context.Context, w fleet.State, p *homelabv1.
 	sr.run = r
 	sr.workloads = r.workloads
 	sr.rollback = &rollback{
-		cordons: r.dispatch.Cordons, send: r.sendOnce, leaveDrain: sr.drains.leave, pauseReason: sr.pauseReason,
+		cordons: r.dispatch.Cordons, send: r.sendOnce, leaveDrain: sr.drains.endDrainForSpec, pauseReason: sr.pauseReason,
 		life: sr.life, log: f.Log, op: sr.req.Options.Op, progress: sr.progress,
 	}
 }

@@ -33,8 +33,8 @@ type workloadGuard struct {
 	progress          *progress
 	poller            *poller
 
-	gate    sync.Once // see passGate
-	gateErr error
+	earlierWorkloadsOnce sync.Once // see waitForEarlierWorkloads
+	earlierWorkloadsErr  error
 }
 
 // workloadTracker reads and records the workloads of a cluster; see dispatch.Workloads. Record and Check return a
@@ -50,12 +50,12 @@ type workloadTracker interface {
 }
 
 // sendFunc sends one step until it has a final result.
-type sendFunc func() (*agentv1.StepResult, outcome)
+type sendFunc func() (*agentv1.StepResult, stepOutcome)
 
 // carryOut does a step, with all that it asks for the sake of workloads.
-func (g *workloadGuard) carryOut(s *homelabv1.Step, send sendFunc) (*agentv1.StepResult, outcome) {
-	if err := g.passGate(s); err != nil {
-		return nil, outcome{err: err}
+func (g *workloadGuard) carryOut(s *homelabv1.Step, send sendFunc) (*agentv1.StepResult, stepOutcome) {
+	if err := g.waitForEarlierWorkloads(s); err != nil {
+		return nil, stepOutcome{err: err}
 	}
 	switch {
 	case s.GetAction() == homelabv1.Action_ACTION_AWAIT:
@@ -63,31 +63,31 @@ func (g *workloadGuard) carryOut(s *homelabv1.Step, send sendFunc) (*agentv1.Ste
 			own, _ := all.Awaited(s.GetNode())
 			return own
 		})
-		return &agentv1.StepResult{Text: text}, outcome{err: err}
+		return &agentv1.StepResult{Text: text}, stepOutcome{err: err}
 	case s.GetGuardsWorkloads():
 		return g.endPods(s, send)
 	}
 	return send()
 }
 
-// passGate waits, before the first gated step of a run, for the workloads that earlier runs have left. Those of the step's own
+// waitForEarlierWorkloads waits, before the first gated step of a run, for the workloads that earlier runs have left. Those of the step's own
 // guest do not count, because the update of that guest may fix them.
-func (g *workloadGuard) passGate(s *homelabv1.Step) error {
+func (g *workloadGuard) waitForEarlierWorkloads(s *homelabv1.Step) error {
 	if !s.GetGated() {
 		return nil
 	}
-	g.gate.Do(func() {
+	g.earlierWorkloadsOnce.Do(func() {
 		node := g.cluster.NodeOf(s.GetGuest())
-		_, g.gateErr = g.awaitWorkloads(s, func(all records.Workloads) records.Workloads {
+		_, g.earlierWorkloadsErr = g.awaitWorkloads(s, func(all records.Workloads) records.Workloads {
 			_, others := all.Awaited(node)
 			return others
 		})
 	})
-	return g.gateErr
+	return g.earlierWorkloadsErr
 }
 
 // endPods records the workloads of a Node, and then sends the drain or the stop that ends their pods.
-func (g *workloadGuard) endPods(s *homelabv1.Step, send sendFunc) (*agentv1.StepResult, outcome) {
+func (g *workloadGuard) endPods(s *homelabv1.Step, send sendFunc) (*agentv1.StepResult, stepOutcome) {
 	var impact *homelabv1.Impact
 	err := g.poller.awaitAnswer(s, func() (err error) {
 		impact, err = g.cluster.Record(g.life, s)
@@ -95,18 +95,18 @@ func (g *workloadGuard) endPods(s *homelabv1.Step, send sendFunc) (*agentv1.Step
 	})
 	switch tooOld := errors.Is(err, errdefs.ErrUnsupported); {
 	case tooOld && s.GetThrough() == s.GetGuest(): // such an agent lets no server drain itself
-		return &agentv1.StepResult{Text: "not drained: " + err.Error()}, outcome{}
+		return &agentv1.StepResult{Text: "not drained: " + err.Error()}, stepOutcome{}
 	case tooOld: // the plan has warned of that
 		return send()
 	case err != nil:
-		return nil, outcome{err: err}
+		return nil, stepOutcome{err: err}
 	}
 
 	if err := dispatch.CheckBudgets(s, impact); err != nil {
-		return nil, outcome{err: err}
+		return nil, stepOutcome{err: err}
 	}
 	if err := g.deferForWorkloads(s, impact); err != nil {
-		return nil, outcome{err: err}
+		return nil, stepOutcome{err: err}
 	}
 
 	began := time.Now()
@@ -130,14 +130,14 @@ func (g *workloadGuard) warnOfLostClaims(s *homelabv1.Step, impact *homelabv1.Im
 	}
 }
 
-// settle finishes what this run or an earlier one has left of its drains. Only a person's run that has gone well waits for that.
-func (g *workloadGuard) settle(ctx context.Context, w fleet.State) {
+// finishDrains finishes what this run or an earlier one has left of its drains. Only a person's run that has gone well waits for that.
+func (g *workloadGuard) finishDrains(ctx context.Context, w fleet.State) {
 	if g.poller.pauseReason() != "" || g.progress.hasDone("", homelabv1.Action_ACTION_REBOOT) {
 		return
 	}
 
 	timeout := spec.DefaultVerify
-	if g.req.Unattended || !g.progress.flawless() {
+	if g.req.Unattended || !g.progress.isFlawless() {
 		timeout = g.timing.PodLeast + workload.RoutingTime
 	}
 	err := g.cluster.Settle(ctx, w, timeout)
@@ -147,7 +147,7 @@ func (g *workloadGuard) settle(ctx context.Context, w fleet.State) {
 
 	g.progress.warnf("", "the cleanup after a drain has failed: %v\n%v", err, remediation.Apply.To("to try again"))
 	if g.req.Options.Heal {
-		g.progress.count(func(sum *homelabv1.Summary) { sum.Skipped++ }) // so that heal does not try again at once
+		g.progress.updateSummary(func(sum *homelabv1.Summary) { sum.Skipped++ }) // so that heal does not try again at once
 	}
 }
 
@@ -172,7 +172,7 @@ func (g *workloadGuard) awaitWorkloads(s *homelabv1.Step, pick func(records.Work
 	var asked records.Workloads
 	var states, missing []*homelabv1.WorkloadState
 	var err error
-	_, stopped := g.poller.until(wait.Forever, func() bool {
+	_, stopped := g.poller.waitUntil(wait.Forever, func() bool {
 		if asked, err = ws.Moved(g.life); err != nil {
 			return true
 		}
@@ -200,7 +200,7 @@ func (g *workloadGuard) awaitWorkloads(s *homelabv1.Step, pick func(records.Work
 	case err != nil:
 		return "", err
 	case len(missing) == 0:
-		return g.reportBack(s, states), ws.Conclude(g.life, asked, states, records.NotYet)
+		return g.reportWorkloadOutcome(s, states), ws.Conclude(g.life, asked, states, records.NotYet)
 	}
 	notBack := errdefs.Errorf(errdefs.ErrRefused, "%s", workload.NotBack(missing, time.Since(began)))
 	return "", errors.Join(notBack, ws.Conclude(g.life, asked, states, records.After(0, 0)))
@@ -226,17 +226,17 @@ func (g *workloadGuard) reportMissing(s *homelabv1.Step, missing []*homelabv1.Wo
 	if workload.AnyStarting(missing) {
 		limit += g.timing.PodExtra
 	}
-	g.progress.report(s, worded(&homelabv1.Event{
+	g.progress.reportStepEvent(s, setEventText(&homelabv1.Event{
 		Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(homelabv1.Action_ACTION_AWAIT).ColumnPhase(),
 		Limit: durationpb.New(limit),
 	}, text))
 }
 
-// reportBack warns of the workloads that still lack a Node, and returns the result of a wait that is over.
-func (g *workloadGuard) reportBack(s *homelabv1.Step, states []*homelabv1.WorkloadState) string {
+// reportWorkloadOutcome warns of the workloads that still lack a Node, and returns the result of a wait that is over.
+func (g *workloadGuard) reportWorkloadOutcome(s *homelabv1.Step, states []*homelabv1.WorkloadState) string {
 	for _, state := range states {
 		if state.GetWorkload().GetReadyBefore() > 1 {
-			g.progress.count(func(sum *homelabv1.Summary) { sum.Replicated = append(sum.Replicated, state) })
+			g.progress.updateSummary(func(sum *homelabv1.Summary) { sum.Replicated = append(sum.Replicated, state) })
 		}
 	}
 

@@ -54,9 +54,9 @@ func (c *fakeCluster) Conclude(_ context.Context, asked records.Workloads, state
 	return nil
 }
 
-func (c *fakeCluster) send() (*agentv1.StepResult, outcome) {
+func (c *fakeCluster) send() (*agentv1.StepResult, stepOutcome) {
 	c.sent++
-	return &agentv1.StepResult{}, outcome{}
+	return &agentv1.StepResult{}, stepOutcome{}
 }
 
 func newGuard(t *testing.T, op *assess.Operation) (*workloadGuard, *fakeCluster) {
@@ -135,7 +135,7 @@ func TestWorkloadBudgetRefusesAStopOrCountsAsOverridden(t *testing.T) {
 	stop.KeepsBudgets = true
 	_, v := g.carryOut(stop, cluster.send)
 	expect.Equal(t, "deferred outside a window", g.deferRestart(stop, v.err), false)
-	expect.ErrorOf(t, "a stop that keeps budgets", refuseIfKept(stop, v.err), errdefs.ErrRefused)
+	expect.ErrorOf(t, "a stop that keeps budgets", addDrainBlockedFixes(stop, v.err), errdefs.ErrRefused)
 	expect.Equal(t, "steps sent", cluster.sent, 0)
 
 	stop.KeepsBudgets = false

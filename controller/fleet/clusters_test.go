@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-func TestTheSnapshotsOfOneSpecAreThoseOfItsClusters(t *testing.T) {
+func TestSnapshotsOfOneSpecAreThoseOfItsClusters(t *testing.T) {
 	all := Clusters{
 		{Spec: &spec.Spec{Name: "home"}, Record: &homelabv1.ClusterRecord{Id: "h"}},
 		{Spec: &spec.Spec{Name: "trial", Guests: map[string]*spec.Guest{"try-1": {}}}},

@@ -11,9 +11,9 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// externalLook returns the Nodes of the Spec's existing cluster, or nil if the Spec has none. If no agent reaches
+// probeExternalCluster returns the Nodes of the Spec's existing cluster, or nil if the Spec has none. If no agent reaches
 // that cluster, the facts in the result are unknown.
-func (f *Fleet) externalLook(ctx context.Context, sp *spec.Spec, hosts map[string]HostState) *homelabv1.K3SLook {
+func (f *Fleet) probeExternalCluster(ctx context.Context, sp *spec.Spec, hosts map[string]HostState) *homelabv1.K3SLook {
 	if sp.K3s == nil || sp.K3s.Existing == nil {
 		return nil
 	}

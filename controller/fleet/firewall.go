@@ -33,7 +33,7 @@ func (o *Observer) ProbeSilentHosts(ctx context.Context) {
 		if address := webAddress(before, o.now()); address != "" {
 			probes.Go(func() {
 				answers := CheckReachable(ctx, address) == nil
-				o.update(name, func(s HostState) HostState {
+				o.updateHost(name, func(s HostState) HostState {
 					s.WebAnswers = answers && s.State == before.State
 					return s
 				})

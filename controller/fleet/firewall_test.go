@@ -7,7 +7,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-func TestOnlyAHostThatIsSilentForLongIsProbed(t *testing.T) {
+func TestOnlyLongUnreachableHostIsProbed(t *testing.T) {
 	now := time.Now()
 	const silent, gone = homelabv1.HostState_HOST_STATE_SILENT, homelabv1.HostState_HOST_STATE_AGENT_GONE
 	for _, c := range []struct {

@@ -12,22 +12,22 @@ import (
 
 // The values of Kind and State in the entries of a guest's event log. Other states describe the guest's health.
 const (
-	kindSeen    = "seen"
-	KindPlanned = "planned"
-	KindDone    = "done"
-	KindFailed  = "failed"
-	KindSkipped = "skipped"
-	KindRefused = "refused"
-	kindParked  = "parked"
+	kindSeen            = "seen"
+	KindPlanned         = "planned"
+	KindDone            = "done"
+	KindFailed          = "failed"
+	KindSkipped         = "skipped"
+	KindRefused         = "refused"
+	kindRepairSuspended = "parked"
 
-	stateParked  = "parked"
-	StateResumed = "resumed"
+	stateRepairSuspended = "parked"
+	StateResumed         = "resumed"
 )
 
-// reported is the last state that a guest's event log shows.
-type reported struct {
-	state  string
-	parked bool
+// reportedState is the last state that a guest's event log shows.
+type reportedState struct {
+	state           string
+	repairSuspended bool
 }
 
 // stateOf returns a guest's health as a key for comparisons, and as the text of an entry.
@@ -45,7 +45,7 @@ func (f *Fleet) reportState(ctx context.Context, g *assess.Guest) error {
 	f.Tracker.mu.Lock()
 	last, known := f.Tracker.reported[g.Name]
 	f.Tracker.mu.Unlock()
-	now := reported{state: state, parked: g.ParkedText() != ""}
+	now := reportedState{state: state, repairSuspended: g.ParkedText() != ""}
 	if known && last == now {
 		return nil
 	}
@@ -72,9 +72,9 @@ func (f *Fleet) reportState(ctx context.Context, g *assess.Guest) error {
 			return err
 		}
 	}
-	if now.parked && !last.parked {
+	if now.repairSuspended && !last.repairSuspended {
 		f.Log.Warn("guest parked", "guest", g.Name, "reason", g.ParkedText())
-		if err := f.Store.GuestEvents.Append(ctx, g.Name, store.GuestEvent{At: f.Now(), Kind: kindParked, Text: g.ParkedText(), State: stateParked}); err != nil {
+		if err := f.Store.GuestEvents.Append(ctx, g.Name, store.GuestEvent{At: f.Now(), Kind: kindRepairSuspended, Text: g.ParkedText(), State: stateRepairSuspended}); err != nil {
 			return err
 		}
 	}
@@ -86,17 +86,17 @@ func (f *Fleet) reportState(ctx context.Context, g *assess.Guest) error {
 }
 
 // lastReported returns the last state that an event log shows.
-func lastReported(story []store.GuestEvent) reported {
-	var t reported
+func lastReported(story []store.GuestEvent) reportedState {
+	var t reportedState
 	for _, e := range story {
 		switch {
-		case e.State == stateParked:
-			t.parked = true
+		case e.State == stateRepairSuspended:
+			t.repairSuspended = true
 		case e.State == StateResumed:
-			t.parked = false
+			t.repairSuspended = false
 		case e.Kind == kindSeen:
 			t.state = e.State
-			t.parked = t.parked && !strings.HasPrefix(e.State, string(assess.Healthy))
+			t.repairSuspended = t.repairSuspended && !strings.HasPrefix(e.State, string(assess.Healthy))
 		}
 	}
 	return t

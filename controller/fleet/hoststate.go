@@ -33,7 +33,7 @@ type HostState struct {
 	Observation *homelabv1.Observation // the latest, without its guest probes; nil if there was none
 	ObservedAt  time.Time              // when Observation was requested
 	Looks       map[string]*homelabv1.GuestLook
-	looksAt     time.Time
+	probedAt    time.Time
 	ClockOffset time.Duration // the host's clock minus ours
 	offsetAt    time.Time
 	VMIDs       []int32   // in use when the host was last seen
@@ -75,9 +75,9 @@ func Answers(s HostState) bool {
 func asRemoved(s HostState, now time.Time) HostState {
 	reason := "removed: its certificate is revoked; " + remediation.AddHost.To("apply a Spec that does not name it, or add it again").String()
 	if s.LastSeen.IsZero() {
-		return enter(s, homelabv1.HostState_HOST_STATE_UNKNOWN, reason, time.Time{})
+		return withState(s, homelabv1.HostState_HOST_STATE_UNKNOWN, reason, time.Time{})
 	}
-	return enter(s, homelabv1.HostState_HOST_STATE_AGENT_GONE, reason, now)
+	return withState(s, homelabv1.HostState_HOST_STATE_AGENT_GONE, reason, now)
 }
 
 // nextState returns the state of a host after an answer.
@@ -86,19 +86,19 @@ func nextState(s HostState, a answer, now time.Time) HostState {
 	if a.address != "" && (a.err == nil || a.address != a.peer.Address) {
 		s.Address = a.address
 	}
-	if a.looksRequested || a.looked { // the earlier results are outdated
-		s.Looks = looksOfOthers(s.Looks, a.ofOthers)
+	if a.probesRequested || a.probed { // the earlier results are outdated
+		s.Looks = probesOfOtherSpecs(s.Looks, a.ofOthers)
 	}
 
 	if a.err != nil {
-		s = enter(s, failureState(s, a), failureReason(s, a), silentSince(s, a.peer, now))
+		s = withState(s, failureState(s, a), failureReason(s, a), unreachableSince(s, a.peer, now))
 		s.otherRoot = rpc.IsOtherRoot(a.err)
 		s.expiredAt = rpc.PeerExpiredAt(a.err)
 		return s
 	}
 
 	s.LastSeen = now
-	s.Observation = withoutLooks(a.obs)
+	s.Observation = withoutProbes(a.obs)
 	s.ObservedAt = a.at
 	s.Version = a.obs.GetAgentVersion()
 	s.VMIDs = usedVMIDs(s.VMIDs, a.obs)
@@ -109,8 +109,8 @@ func nextState(s HostState, a answer, now time.Time) HostState {
 		s.offsetAt = now
 	}
 
-	if a.looked {
-		s.looksAt = a.at
+	if a.probed {
+		s.probedAt = a.at
 		if s.Looks == nil {
 			s.Looks = make(map[string]*homelabv1.GuestLook, len(a.obs.GetLooks()))
 		}
@@ -120,13 +120,13 @@ func nextState(s HostState, a answer, now time.Time) HostState {
 	}
 
 	if reason := degradedReason(a.obs); reason != "" {
-		return enter(s, homelabv1.HostState_HOST_STATE_DEGRADED, reason, now)
+		return withState(s, homelabv1.HostState_HOST_STATE_DEGRADED, reason, now)
 	}
-	return enter(s, homelabv1.HostState_HOST_STATE_ONLINE, "", now)
+	return withState(s, homelabv1.HostState_HOST_STATE_ONLINE, "", now)
 }
 
-// looksOfOthers returns a new map with the probes of the guests of other Specs, or nil if there are none.
-func looksOfOthers(all map[string]*homelabv1.GuestLook, ofOthers func(string) bool) (kept map[string]*homelabv1.GuestLook) {
+// probesOfOtherSpecs returns a new map with the probes of the guests of other Specs, or nil if there are none.
+func probesOfOtherSpecs(all map[string]*homelabv1.GuestLook, ofOthers func(string) bool) (kept map[string]*homelabv1.GuestLook) {
 	for guest, look := range all {
 		if ofOthers == nil || !ofOthers(guest) {
 			continue
@@ -145,15 +145,15 @@ func stateToKeep(s, next HostState, a answer) HostState {
 	if !a.at.Before(s.ObservedAt) {
 		return next
 	}
-	if a.looksRequested && a.at.After(s.looksAt) {
+	if a.probesRequested && a.at.After(s.probedAt) {
 		s.Looks = next.Looks
-		s.looksAt = a.at
+		s.probedAt = a.at
 	}
 	return s
 }
 
-// enter sets the state and reason of s. Since changes only if the state does.
-func enter(s HostState, state homelabv1.HostState, reason string, since time.Time) HostState {
+// withState sets the state and reason of s. Since changes only if the state does.
+func withState(s HostState, state homelabv1.HostState, reason string, since time.Time) HostState {
 	if s.State != state {
 		s.Since = time.Time{}
 		s.OnlineSince = time.Time{}
@@ -174,9 +174,9 @@ func enter(s HostState, state homelabv1.HostState, reason string, since time.Tim
 	return s
 }
 
-// silentSince returns when an unreachable host was last known to be up: when it last answered, or when the gossip lost
+// unreachableSince returns when an unreachable host was last known to be up: when it last answered, or when the gossip lost
 // it.
-func silentSince(s HostState, p gossip.Peer, now time.Time) time.Time {
+func unreachableSince(s HostState, p gossip.Peer, now time.Time) time.Time {
 	since := s.LastSeen
 	if !p.Alive && p.Since.After(since) {
 		since = p.Since
@@ -270,7 +270,7 @@ func usedVMIDs(before []int32, obs *homelabv1.Observation) []int32 {
 	return slices.Sorted(maps.Keys(used))
 }
 
-func withoutLooks(obs *homelabv1.Observation) *homelabv1.Observation {
+func withoutProbes(obs *homelabv1.Observation) *homelabv1.Observation {
 	out := proto.CloneOf(obs)
 	out.Looks = nil
 	return out

@@ -40,7 +40,7 @@ type Target struct {
 	// inside asks the agent to probe the guests in looks. If looks is empty, the host has no guests any more,
 	// and the earlier results are dropped.
 	inside bool
-	looks  []*agentv1.LookRequest
+	probes []*agentv1.LookRequest
 	// ofOthers reports whether a guest's earlier result stays, because the checks of another Spec renew it. It may be nil.
 	ofOthers func(guest string) bool
 	rate     int64 // the limit for image downloads, in bytes a second; 0 for none
@@ -48,17 +48,17 @@ type Target struct {
 
 // answer is the result of asking one host.
 type answer struct {
-	at             time.Time
-	obs            *homelabv1.Observation
-	looksRequested bool                    // the request was to probe the guests
-	looked         bool                    // the agent did probe them
-	ofOthers       func(guest string) bool // see Target
-	offset         time.Duration
-	rtt            time.Duration
-	address        string
-	peer           gossip.Peer  // zero if the agent is not in the gossip
-	err            error        // the error of the call; nil if obs is set
-	reach          gossip.State // with err: the result of a plain TCP connection
+	at              time.Time
+	obs             *homelabv1.Observation
+	probesRequested bool                    // the request was to probe the guests
+	probed          bool                    // the agent did probe them
+	ofOthers        func(guest string) bool // see Target
+	offset          time.Duration
+	rtt             time.Duration
+	address         string
+	peer            gossip.Peer  // zero if the agent is not in the gossip
+	err             error        // the error of the call; nil if obs is set
+	reach           gossip.State // with err: the result of a plain TCP connection
 }
 
 // Observer asks agents for observations of their hosts, and caches the latest. It changes nothing on a host.
@@ -105,23 +105,25 @@ func (o *Observer) Observe(ctx context.Context, targets []Target) map[string]Hos
 			continue
 		}
 		if t.disabled {
-			o.update(t.Name, func(s HostState) HostState { return enter(s, homelabv1.HostState_HOST_STATE_DISABLED, "", time.Time{}) })
+			o.updateHost(t.Name, func(s HostState) HostState {
+				return withState(s, homelabv1.HostState_HOST_STATE_DISABLED, "", time.Time{})
+			})
 			continue
 		}
 		if before[t.Name].Removed {
-			o.update(t.Name, func(s HostState) HostState { return asRemoved(s, o.now()) })
+			o.updateHost(t.Name, func(s HostState) HostState { return asRemoved(s, o.now()) })
 			continue
 		}
 
 		wg.Go(func() {
 			peer, gossiped := peers[t.Name]
-			a := o.ask(ctx, t, peer, gossiped)
+			a := o.observeHost(ctx, t, peer, gossiped)
 			if ctx.Err() != nil && a.err != nil {
 				return // the caller gave up, so the error says nothing about the host
 			}
 
 			var now HostState
-			o.update(t.Name, func(s HostState) HostState {
+			o.updateHost(t.Name, func(s HostState) HostState {
 				now = nextState(s, a, o.now())
 				return stateToKeep(s, now, a)
 			})
@@ -145,7 +147,7 @@ func (o *Observer) observeWithOthers(ctx context.Context, targets []Target) (ask
 	}
 
 	all := slices.Clone(targets)
-	removed := o.removed(ctx)
+	removed := o.removedHosts(ctx)
 	for name, peer := range o.AgentPeers() {
 		if peer.Alive && !wanted[name] && !removed[name] {
 			all = append(all, Target{Name: name})
@@ -161,7 +163,7 @@ func (o *Observer) observeWithOthers(ctx context.Context, targets []Target) (ask
 
 // Cached returns the last known states of the targets, without asking any agent.
 func (o *Observer) Cached(ctx context.Context, targets []Target) map[string]HostState {
-	removed := o.removed(ctx)
+	removed := o.removedHosts(ctx)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -187,14 +189,14 @@ func (o *Observer) Cached(ctx context.Context, targets []Target) map[string]Host
 	return out
 }
 
-func (o *Observer) removed(ctx context.Context) map[string]bool {
+func (o *Observer) removedHosts(ctx context.Context) map[string]bool {
 	if o.Removed == nil {
 		return nil
 	}
 	return o.Removed(ctx)
 }
 
-func (o *Observer) update(name string, change func(HostState) HostState) {
+func (o *Observer) updateHost(name string, change func(HostState) HostState) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	before := o.hosts[name]
@@ -224,10 +226,10 @@ func (o *Observer) addressOf(t Target, peer gossip.Peer) string {
 	return ""
 }
 
-// ask observes one host. If the gossip has lost the host, ask first tries a plain TCP connection, so that a host
+// observeHost observes one host. If the gossip has lost the host, ask first tries a plain TCP connection, so that a host
 // that is off costs only connectTimeout.
-func (o *Observer) ask(ctx context.Context, t Target, peer gossip.Peer, gossiped bool) answer {
-	a := answer{at: o.now(), address: o.addressOf(t, peer), peer: peer, looksRequested: t.inside, ofOthers: t.ofOthers}
+func (o *Observer) observeHost(ctx context.Context, t Target, peer gossip.Peer, gossiped bool) answer {
+	a := answer{at: o.now(), address: o.addressOf(t, peer), peer: peer, probesRequested: t.inside, ofOthers: t.ofOthers}
 	if a.address == "" {
 		a.err = errdefs.Errorf(errdefs.ErrUnavailable, "no host agent is named %s; %v; %v", t.Name, remediation.ListAgents, remediation.InstallAgent)
 		return a
@@ -245,10 +247,10 @@ func (o *Observer) ask(ctx context.Context, t Target, peer gossip.Peer, gossiped
 		a.err = err
 		return a
 	}
-	a = o.call(ctx, client, t, t.inside, a)
-	if a.err != nil && len(t.looks) > 0 && errors.Is(a.err, context.DeadlineExceeded) && ctx.Err() == nil {
+	a = o.callAgent(ctx, client, t, t.inside, a)
+	if a.err != nil && len(t.probes) > 0 && errors.Is(a.err, context.DeadlineExceeded) && ctx.Err() == nil {
 		// A guest was too slow, not the host. Observe the host without its guests.
-		a = o.call(ctx, client, t, false, a)
+		a = o.callAgent(ctx, client, t, false, a)
 	}
 
 	if a.err != nil {
@@ -265,14 +267,14 @@ func CheckReachable(ctx context.Context, address string) error {
 	return gossip.CheckReachable(ctx, address)
 }
 
-func (o *Observer) call(ctx context.Context, client agentv1.AgentServiceClient, t Target, inside bool, a answer) answer {
+func (o *Observer) callAgent(ctx context.Context, client agentv1.AgentServiceClient, t Target, inside bool, a answer) answer {
 	timeout := observeTimeout
-	looks := t.looks
+	looks := t.probes
 	if !inside {
 		looks = nil
 	}
 	if len(looks) > 0 {
-		timeout = lookTimeout
+		timeout = guestProbeTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -293,9 +295,9 @@ func (o *Observer) call(ctx context.Context, client agentv1.AgentServiceClient, 
 
 	a.err = nil
 	a.obs = resp.GetObservation()
-	a.looked = inside
+	a.probed = inside
 	a.rtt = o.now().Sub(start)
-	a.offset = offset(start, a.rtt, a.obs.GetAt().AsTime())
+	a.offset = clockOffset(start, a.rtt, a.obs.GetAt().AsTime())
 	return a
 }
 
@@ -308,9 +310,9 @@ func CheckObservedHost(obs *homelabv1.Observation, host string) error {
 	return errdefs.Errorf(errdefs.ErrDenied, "the host agent of %s reports the name %q, so its responses are ignored; correct the key name in its configuration", host, obs.GetHost())
 }
 
-// offset returns how far the host's clock is ahead of ours, assuming that the host answered in the middle of the
+// clockOffset returns how far the host's clock is ahead of ours, assuming that the host answered in the middle of the
 // round trip. A difference that the round trip explains counts as 0.
-func offset(start time.Time, rtt time.Duration, theirs time.Time) time.Duration {
+func clockOffset(start time.Time, rtt time.Duration, theirs time.Time) time.Duration {
 	d := theirs.Sub(start.Add(rtt / 2))
 	if d.Abs() <= rtt/2 {
 		return 0
@@ -321,9 +323,9 @@ func offset(start time.Time, rtt time.Duration, theirs time.Time) time.Duration 
 const (
 	// observeTimeout bounds an observation that does not probe guests.
 	observeTimeout = 4 * time.Second
-	// lookTimeout bounds an observation that probes guests. An agent waits up to 20 s for a guest that is known
+	// guestProbeTimeout bounds an observation that probes guests. An agent waits up to 20 s for a guest that is known
 	// to be slow, and 5 s for a mute guest. If the host dies meanwhile, the connection reports that.
-	lookTimeout = 22 * time.Second
+	guestProbeTimeout = 22 * time.Second
 	// connectTimeout bounds the plain TCP connection to a host that the gossip lost, or that failed a call.
 	connectTimeout = 600 * time.Millisecond
 	// agentPort is where an agent listens when the gossip does not say.
@@ -374,11 +376,11 @@ func (o *Observer) Restore(name string, h store.Host) {
 
 // MarkLost notes that the gossip lost an agent. The host counts as unreachable until it answers a connection.
 func (o *Observer) MarkLost(name string, p gossip.Peer) {
-	o.update(name, func(s HostState) HostState {
+	o.updateHost(name, func(s HostState) HostState {
 		if s.LastSeen.IsZero() {
 			return s
 		}
-		return enter(s, homelabv1.HostState_HOST_STATE_SILENT, "no response from "+p.Address, silentSince(s, p, o.now()))
+		return withState(s, homelabv1.HostState_HOST_STATE_SILENT, "no response from "+p.Address, unreachableSince(s, p, o.now()))
 	})
 }
 

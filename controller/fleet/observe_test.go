@@ -21,7 +21,7 @@ func wellObservation() *homelabv1.Observation {
 	}
 }
 
-func TestTheStateOfAHostFollowsItsAnswers(t *testing.T) {
+func TestStateOfAHostFollowsItsAnswers(t *testing.T) {
 	mute := errors.New("no answer")
 	was := HostState{State: homelabv1.HostState_HOST_STATE_ONLINE, LastSeen: fleettest.Noon.Add(-10 * time.Second), OnlineSince: fleettest.Noon.Add(-time.Hour)}
 	lostAt := gossip.Peer{Alive: false, Since: fleettest.Noon.Add(-3 * time.Second)}
@@ -125,7 +125,7 @@ func TestVMIDsOfAHostStayTakenWhileTheyCannotBeListed(t *testing.T) {
 func TestGuestChecksThatTimeOutDropEarlierResults(t *testing.T) {
 	obs := wellObservation()
 	obs.Looks = []*homelabv1.GuestLook{{Identity: &homelabv1.Identity{Guest: "k3s-1"}}}
-	s := nextState(HostState{}, answer{at: fleettest.Noon, obs: obs, looksRequested: true, looked: true}, fleettest.Noon)
+	s := nextState(HostState{}, answer{at: fleettest.Noon, obs: obs, probesRequested: true, probed: true}, fleettest.Noon)
 	if s.Looks["k3s-1"] == nil {
 		t.Fatalf("Looks = %v, want one of k3s-1", s.Looks)
 	}
@@ -136,16 +136,16 @@ func TestGuestChecksThatTimeOutDropEarlierResults(t *testing.T) {
 	if kept := nextState(s, answer{at: fleettest.Noon, obs: wellObservation()}, fleettest.Noon); kept.Looks["k3s-1"] == nil {
 		t.Error("a cheap observation dropped the looks")
 	}
-	if slow := nextState(s, answer{at: fleettest.Noon, obs: wellObservation(), looksRequested: true}, fleettest.Noon); slow.Looks["k3s-1"] != nil {
+	if slow := nextState(s, answer{at: fleettest.Noon, obs: wellObservation(), probesRequested: true}, fleettest.Noon); slow.Looks["k3s-1"] != nil {
 		t.Error("an old look passes for a new one")
 	}
 }
 
-func TestASlowCheckOfTheGuestsCountsAlthoughACheapObservationOvertookIt(t *testing.T) {
+func TestSlowCheckOfTheGuestsCountsAlthoughACheapObservationOvertookIt(t *testing.T) {
 	obs := wellObservation()
 	later := fleettest.Noon.Add(2 * time.Second)
 	obs.Looks = []*homelabv1.GuestLook{{Identity: &homelabv1.Identity{Guest: "k3s-1"}}}
-	slow := answer{at: fleettest.Noon, obs: obs, looksRequested: true, looked: true}
+	slow := answer{at: fleettest.Noon, obs: obs, probesRequested: true, probed: true}
 
 	s := nextState(HostState{}, answer{at: later, obs: wellObservation()}, later)
 	s = stateToKeep(s, nextState(s, slow, later), slow)
@@ -156,27 +156,27 @@ func TestASlowCheckOfTheGuestsCountsAlthoughACheapObservationOvertookIt(t *testi
 		t.Errorf("ObservedAt = %s, want %s", s.ObservedAt, later)
 	}
 
-	s = nextState(s, answer{at: later, obs: wellObservation(), looksRequested: true, looked: true}, later)
+	s = nextState(s, answer{at: later, obs: wellObservation(), probesRequested: true, probed: true}, later)
 	s = stateToKeep(s, nextState(s, slow, later), slow)
 	if len(s.Looks) > 0 {
 		t.Errorf("an earlier check replaced a later one: %v", s.Looks)
 	}
 }
 
-func TestTheClockOffsetIsWhatTheRoundTripDoesNotExplain(t *testing.T) {
+func TestClockOffsetExcludesRoundTrip(t *testing.T) {
 	for _, c := range []struct{ rtt, theirs, want time.Duration }{
 		{2 * time.Millisecond, time.Millisecond, 0},
 		{2 * time.Second, 1500 * time.Millisecond, 0},
 		{10 * time.Millisecond, 5005 * time.Millisecond, 5 * time.Second},
 		{10 * time.Millisecond, -1995 * time.Millisecond, -2 * time.Second},
 	} {
-		if got := offset(fleettest.Noon, c.rtt, fleettest.Noon.Add(c.theirs)); got != c.want {
+		if got := clockOffset(fleettest.Noon, c.rtt, fleettest.Noon.Add(c.theirs)); got != c.want {
 			t.Errorf("round trip %s, theirs %s: %s, want %s", c.rtt, c.theirs, got, c.want)
 		}
 	}
 }
 
-func TestTheNewestFenceIsThatOfThisFleet(t *testing.T) {
+func TestNewestFenceIsThatOfThisFleet(t *testing.T) {
 	at := func(fleet string, epoch, run int64) HostState {
 		return HostState{Observation: &homelabv1.Observation{Fence: &homelabv1.Fence{Fleet: fleet, Epoch: epoch, Run: run}}}
 	}

@@ -40,7 +40,7 @@ func (w State) SilenceSince(before map[string]HostState) string {
 		for _, guest := range slices.Sorted(maps.Keys(before[name].Looks)) {
 			answered := fact.IsYes(before[name].Looks[guest].GetBooted()) && !w.Specs.OfAnother(guest)
 			if answered && isStalled(VMOf(host, w.Guests[guest]), host.Looks[guest]) {
-				return guestSilence(guest)
+				return whyGuestUnreachable(guest)
 			}
 		}
 	}
@@ -59,7 +59,7 @@ func isStalled(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) bool {
 // HostSilence says that a host's agent does not answer.
 func HostSilence(host string) string { return "the host agent of " + host + " does not respond" }
 
-func guestSilence(guest string) string { return guest + " does not respond" }
+func whyGuestUnreachable(guest string) string { return guest + " does not respond" }
 
 // InspectPatiently is Inspect, repeated while a machine that answered before owes its answer.
 func (f *Fleet) InspectPatiently(ctx context.Context, m Machines, p Patience) (found assess.Inspection, err error) {
@@ -93,7 +93,7 @@ func (p Patience) findOwed(m Machines, found assess.Inspection) string {
 
 		for _, guest := range m.Guests {
 			if fact.IsYes(host.Looks[guest].GetBooted()) && found.Guests[guest].GetKnown().GetCause() == homelabv1.Cause_CAUSE_NO_ANSWER {
-				return guestSilence(guest)
+				return whyGuestUnreachable(guest)
 			}
 		}
 	}

@@ -36,8 +36,8 @@ func (f *Fleet) LastSpec(ctx context.Context) (*spec.Spec, error) {
 	return chosen.Complete, nil
 }
 
-// keptDisks returns the guests whose disks were last seen in VMs of their own.
-func (f *Fleet) keptDisks() map[string]specs.Kept {
+// retainedDisks returns the guests whose disks were last seen in VMs of their own.
+func (f *Fleet) retainedDisks() map[string]specs.Kept {
 	guests := map[string]specs.Kept{}
 	for _, h := range f.Observer.All() {
 		for _, vm := range h.Observation.GetVms() {
@@ -82,13 +82,13 @@ func (f *Fleet) otherSpecs(ctx context.Context, scope specs.Scope, sp *spec.Spec
 func (s Stored) OfOthers(sp *spec.Spec) map[string]bool {
 	scope := s.Specs
 	scope.Use.Guests = s.Guests
-	others := scope.OfOthers(sp, s.Request.sweeps())
+	others := scope.OfOthers(sp, s.Request.deletesUnnamed())
 	maps.DeleteFunc(others, func(guest string, _ bool) bool { return s.Request.Delete[guest] != "" && !scope.OfAnother(guest) }) // a count names it
 	return others
 }
 
-// sweeps reports whether the request deletes guests or disks that neither it nor the Spec names.
-func (o PlanOptions) sweeps() bool { return o.Prune || o.Op.Is(assess.OpDestroy) }
+// deletesUnnamed reports whether the request deletes guests or disks that neither it nor the Spec names.
+func (o PlanOptions) deletesUnnamed() bool { return o.Prune || o.Op.Is(assess.OpDestroy) }
 
 // GuestsKeptIn returns the guests whose disks were last seen in a VM. host may be empty for any host.
 func (f *Fleet) GuestsKeptIn(host string, vmid int32) (guests []string) {

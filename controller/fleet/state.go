@@ -42,12 +42,12 @@ type Stored struct {
 }
 
 // SpecID returns the id under which the Spec's own records are stored.
-func (s Stored) SpecID() store.SpecID { return s.own().ID }
+func (s Stored) SpecID() store.SpecID { return s.ownSpec().ID }
 
 // Recovered reports whether the Spec came from a backup, and was not applied since. Its keep may be lower than the user's.
-func (s Stored) Recovered() bool { return s.own().Recovered }
+func (s Stored) Recovered() bool { return s.ownSpec().Recovered }
 
-func (s Stored) own() *specs.Spec { return cmp.Or(s.Specs.Own, &specs.Spec{}) }
+func (s Stored) ownSpec() *specs.Spec { return cmp.Or(s.Specs.Own, &specs.Spec{}) }
 
 // State is the fleet at one moment: its records and its observations.
 type State struct {
@@ -76,9 +76,9 @@ func (f *Fleet) Stored(ctx context.Context, sp *spec.Spec) (s Stored, err error)
 		return Stored{}, err
 	}
 
-	s.Specs = set.ScopeOf(sp, specs.Usage{Guests: s.Guests, Kept: sync.OnceValue(f.keptDisks)})
+	s.Specs = set.ScopeOf(sp, specs.Usage{Guests: s.Guests, Kept: sync.OnceValue(f.retainedDisks)})
 	s.LastSpec = s.Specs.Own.Complete
-	s.Removed = f.Observer.removed(ctx)
+	s.Removed = f.Observer.removedHosts(ctx)
 	s.histories = f.Tracker.histories()
 
 	if s.Others, err = f.otherSpecs(ctx, s.Specs, sp); err != nil {
@@ -146,7 +146,7 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 		t := targetOf(sp.Hosts[name], w.Others)
 		t.ofOthers = w.Specs.OfAnother
 		t.inside = true
-		t.looks = f.lookRequests(sp, w.Stored, w.Request.Op, there[name])
+		t.probes = f.probeRequests(sp, w.Stored, w.Request.Op, there[name])
 		targets = append(targets, t)
 	}
 	w.Hosts, w.unlisted = f.Observer.observeWithOthers(ctx, targets)
@@ -162,7 +162,7 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 	var more []Target
 	for _, t := range targets {
 		if again[t.Name] {
-			t.looks = f.lookRequests(sp, w.Stored, w.Request.Op, there[t.Name])
+			t.probes = f.probeRequests(sp, w.Stored, w.Request.Op, there[t.Name])
 			more = append(more, t)
 		}
 	}
@@ -171,7 +171,7 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 	}
 
 	f.recoverImages(sp, &w)
-	w.external = f.externalLook(ctx, sp, w.Hosts)
+	w.external = f.probeExternalCluster(ctx, sp, w.Hosts)
 	if keep && ctx.Err() == nil {
 		f.external.Store(w.SpecID(), w.external)
 	}
@@ -213,8 +213,8 @@ func byHost(guests map[string]records.Guest) map[string][]records.Guest {
 	return there
 }
 
-// lookRequests returns a request to probe each guest that has a VM and is in the Spec.
-func (f *Fleet) lookRequests(sp *spec.Spec, mem Stored, op *assess.Operation, guests []records.Guest) []*agentv1.LookRequest {
+// probeRequests returns a request to probe each guest that has a VM and is in the Spec.
+func (f *Fleet) probeRequests(sp *spec.Spec, mem Stored, op *assess.Operation, guests []records.Guest) []*agentv1.LookRequest {
 	var looks []*agentv1.LookRequest
 	for _, rec := range guests {
 		name := rec.Name
@@ -261,17 +261,17 @@ func (f *Fleet) Desired(sp *spec.Spec, w State) assess.Desired {
 
 	others := w.OfOthers(sp)
 	ownerless := []string(nil)
-	if w.Request.sweeps() {
+	if w.Request.deletesUnnamed() {
 		ownerless = w.Specs.Ownerless(others)
 	}
 
 	return assess.Desired{
 		Spec: sp, Last: w.LastSpec, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, Unmanaged: w.unmanaged, LastVMIDs: vmids,
-		OfOthers: others, Ownerless: ownerless, Others: w.Others, GivenUpFor: w.own().GivenUpFor, Paused: remediation.Without(w.Paused, remediation.EndPause), Drained: w.Drained, History: w.histories,
+		OfOthers: others, Ownerless: ownerless, Others: w.Others, GivenUpFor: w.ownSpec().GivenUpFor, Paused: remediation.Without(w.Paused, remediation.EndPause), Drained: w.Drained, History: w.histories,
 		Volumes: w.volumes, Archives: w.archives, Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
 		Escalate: w.Request.Escalate, IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: f.Verifier(w.Stored),
 		Delete: w.Request.Delete, Prune: w.Request.Prune, Removed: w.Removed, Replaced: w.replaced, Answering: w.Request.Answering,
-		Inspection: w.Request.Inspection, TakeOver: w.Request.TakeOver, Maintenance: w.Maintenance, HostInMaintenance: w.own().HostInMaintenance(),
+		Inspection: w.Request.Inspection, TakeOver: w.Request.TakeOver, Maintenance: w.Maintenance, HostInMaintenance: w.ownSpec().HostInMaintenance(),
 	}
 }
 

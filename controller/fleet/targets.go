@@ -45,7 +45,7 @@ func (f *Fleet) Targets(ctx context.Context, sp *spec.Spec) []Target {
 // unless another Spec names them.
 func (f *Fleet) targetsBeside(ctx context.Context, sp *spec.Spec) []Target {
 	targets := map[string]Target{}
-	removed := f.Observer.removed(ctx)
+	removed := f.Observer.removedHosts(ctx)
 	for name := range f.Observer.AgentPeers() {
 		if !removed[name] {
 			targets[name] = Target{Name: name}

@@ -24,7 +24,7 @@ type Tracker struct {
 	mu        sync.Mutex
 	current   map[string]assess.History
 	stored    map[string]storedHistory
-	reported  map[string]reported
+	reported  map[string]reportedState
 	unhealthy map[store.SpecID]bool // whether a guest of the Spec was unhealthy at its last observation
 }
 
@@ -35,7 +35,7 @@ type storedHistory struct {
 }
 
 func newTracker() *Tracker {
-	return &Tracker{current: make(map[string]assess.History), stored: make(map[string]storedHistory), reported: make(map[string]reported), unhealthy: map[store.SpecID]bool{}}
+	return &Tracker{current: make(map[string]assess.History), stored: make(map[string]storedHistory), reported: make(map[string]reportedState), unhealthy: map[store.SpecID]bool{}}
 }
 
 // Restore sets the histories from the store.
@@ -67,7 +67,7 @@ func (t *Tracker) MarkResumed(guest string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if last, known := t.reported[guest]; known {
-		last.parked = false
+		last.repairSuspended = false
 		t.reported[guest] = last
 	}
 }
@@ -79,9 +79,9 @@ func (t *Tracker) Forget(guest string) {
 	delete(t.current, guest)
 }
 
-// advance updates the histories with track. It holds the lock meanwhile, so that concurrent observations do not
+// updateHistories updates the histories with track. It holds the lock meanwhile, so that concurrent observations do not
 // overwrite each other. It returns all histories, and those that must be stored.
-func (t *Tracker) advance(track func(map[string]assess.History) map[string]assess.History, guests []string, scope specs.Scope, now time.Time) (all, store map[string]assess.History) {
+func (t *Tracker) updateHistories(track func(map[string]assess.History) map[string]assess.History, guests []string, scope specs.Scope, now time.Time) (all, store map[string]assess.History) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -145,7 +145,7 @@ func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep b
 		return // a cancelled observation proves nothing
 	}
 
-	all, changed := f.Tracker.advance(track, sp.GuestNames(), w.Specs, f.Now())
+	all, changed := f.Tracker.updateHistories(track, sp.GuestNames(), w.Specs, f.Now())
 	w.histories = all
 	writes := store.NewWrites()
 	defer writes.Wait()

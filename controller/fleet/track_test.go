@@ -17,7 +17,7 @@ func TestHistoryIsStoredOnChangeAndPeriodically(t *testing.T) {
 		return assess.History{{Signal: signal, Since: fleettest.Noon, Last: last, UUID: "u"}}
 	}
 	look := func(h assess.History, now time.Time) map[string]assess.History {
-		_, changed := tr.advance(func(map[string]assess.History) map[string]assess.History {
+		_, changed := tr.updateHistories(func(map[string]assess.History) map[string]assess.History {
 			return map[string]assess.History{"k3s-1": h}
 		}, []string{"k3s-1"}, specs.Scope{}, now)
 		return changed
@@ -52,7 +52,7 @@ func TestHistoryIsStoredOnChangeAndPeriodically(t *testing.T) {
 
 	look(since(assess.SignalSilent, fleettest.Noon), fleettest.Noon.Add(2*time.Minute))
 	nothing := func(map[string]assess.History) map[string]assess.History { return nil }
-	_, changed := tr.advance(nothing, nil, specs.Scope{}, fleettest.Noon.Add(3*time.Minute))
+	_, changed := tr.updateHistories(nothing, nil, specs.Scope{}, fleettest.Noon.Add(3*time.Minute))
 	if len(changed) != 1 {
 		t.Errorf("after the Spec dropped the guest: stored %v, want one write", changed)
 	}
@@ -69,18 +69,18 @@ func TestHistoryIsStoredOnChangeAndPeriodically(t *testing.T) {
 
 func TestLastReportedStateInAnEventLog(t *testing.T) {
 	seen := func(state string) store.GuestEvent { return store.GuestEvent{Kind: kindSeen, State: state} }
-	parked := store.GuestEvent{Kind: kindParked, State: stateParked}
+	parked := store.GuestEvent{Kind: kindRepairSuspended, State: stateRepairSuspended}
 	resumed := store.GuestEvent{Kind: KindDone, State: StateResumed}
 	for _, c := range []struct {
 		name  string
 		story []store.GuestEvent
-		want  reported
+		want  reportedState
 	}{
-		{"nothing", nil, reported{}},
-		{"seen", []store.GuestEvent{seen("healthy"), {Kind: KindDone, Text: "x"}, seen("unwell/stopped")}, reported{state: "unwell/stopped"}},
-		{"parked", []store.GuestEvent{seen("unwell/stopped"), parked}, reported{state: "unwell/stopped", parked: true}},
-		{"parked and resumed", []store.GuestEvent{seen("unwell/stopped"), parked, resumed}, reported{state: "unwell/stopped"}},
-		{"parked and well again", []store.GuestEvent{parked, seen("healthy")}, reported{state: "healthy"}},
+		{"nothing", nil, reportedState{}},
+		{"seen", []store.GuestEvent{seen("healthy"), {Kind: KindDone, Text: "x"}, seen("unwell/stopped")}, reportedState{state: "unwell/stopped"}},
+		{"parked", []store.GuestEvent{seen("unwell/stopped"), parked}, reportedState{state: "unwell/stopped", repairSuspended: true}},
+		{"parked and resumed", []store.GuestEvent{seen("unwell/stopped"), parked, resumed}, reportedState{state: "unwell/stopped"}},
+		{"parked and well again", []store.GuestEvent{parked, seen("healthy")}, reportedState{state: "healthy"}},
 	} {
 		if got := lastReported(c.story); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)

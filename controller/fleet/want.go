@@ -19,9 +19,9 @@ import (
 // droppedTimeout bounds each wait for a guest that the Spec no longer names.
 const droppedTimeout = 10 * time.Minute
 
-// droppedWant describes a guest that the Spec no longer names, from its record alone. That is enough to stop the
+// wantOfDroppedGuest describes a guest that the Spec no longer names, from its record alone. That is enough to stop the
 // guest, remove it from the cluster, and destroy it.
-func (s Signer) droppedWant(sp *spec.Spec, rec records.Guest) *homelabv1.GuestWant {
+func (s Signer) wantOfDroppedGuest(sp *spec.Spec, rec records.Guest) *homelabv1.GuestWant {
 	want := &homelabv1.GuestWant{
 		Identity: s.Identity(rec), Hardware: &homelabv1.Hardware{Name: rec.Name, MemoryBytes: rec.MemoryBytes},
 		User: rec.User, NodeName: rec.NodeName, HostKeys: rec.HostKeys, MachineId: rec.MachineID, KnownAddresses: rec.Addresses,
@@ -44,7 +44,7 @@ func (s Signer) droppedWant(sp *spec.Spec, rec records.Guest) *homelabv1.GuestWa
 func (s Signer) GuestWant(sp *spec.Spec, rec records.Guest) (*homelabv1.GuestWant, error) {
 	g := rec.AsCreated(sp.Guests[rec.Name])
 	if g == nil {
-		return s.droppedWant(sp, rec), nil
+		return s.wantOfDroppedGuest(sp, rec), nil
 	}
 
 	host := sp.Hosts[rec.Host] // the present host, also when the Spec moves the guest

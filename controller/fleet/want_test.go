@@ -22,7 +22,7 @@ func testSigner(t *testing.T) Signer {
 	return NewSigner(fleettest.Name, key)
 }
 
-func TestAGuestIsResolvedFromTheSpecAndWhatIsRemembered(t *testing.T) {
+func TestGuestIsResolvedFromTheSpecAndWhatIsRemembered(t *testing.T) {
 	text := strings.Replace(string(fleettest.Spec(4)), "    vmid: 201\n", "    vmid: 201\n    memory: 30%\n    firmware: ovmf\n    machine: q35\n    pci: [\"0000:b3:00.0,pcie=1\"]\n", 1)
 	sp := fleettest.Parse(t, []byte(text))
 	rec := records.Guest{Name: "k3s-1", Host: "pve1", VMID: 201, UUID: "u-1", Generation: 2, MACs: []string{"BC:24:11:00:00:01"}, MemoryBytes: 5 << 30, HostKeys: []string{"ssh-ed25519 A"}}
@@ -106,7 +106,7 @@ func TestPlaceholderKeepsItsOriginalGeneration(t *testing.T) {
 	}
 }
 
-func TestAFileIsNotKnownByAnAddressWithAQuery(t *testing.T) {
+func TestFileIsNotKnownByAnAddressWithAQuery(t *testing.T) {
 	file := &homelabv1.ImageCopy{Name: "noble", Url: "https://images.example/get"}
 	if i := (&spec.Image{Name: "noble", URL: "https://me:secret@images.example/get"}); !isFileOf(file, i, records.Image{}) {
 		t.Error("the file of this very address is not known by it")

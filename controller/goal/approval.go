@@ -28,32 +28,32 @@ func Remaining(a *Approval, succeeded []*homelabv1.Step) *Approval {
 	done := map[string]bool{}
 	destroyed := map[string]bool{}
 	for _, s := range succeeded {
-		done[effect(s)] = true
+		done[effectKey(s)] = true
 		if s.GetAction() == homelabv1.Action_ACTION_DESTROY {
 			destroyed[s.GetGuest()] = true
 		}
 	}
-	steps := slices.DeleteFunc(slices.Clone(a.GetPreview().GetSteps()), func(s *homelabv1.Step) bool { return done[effect(s)] })
+	steps := slices.DeleteFunc(slices.Clone(a.GetPreview().GetSteps()), func(s *homelabv1.Step) bool { return done[effectKey(s)] })
 	repairs := slices.DeleteFunc(slices.Clone(a.GetRepairs()), func(guest string) bool { return destroyed[guest] })
 	return &Approval{Preview: &homelabv1.Plan{Steps: steps}, Repairs: repairs, Recreates: a.GetRecreates()}
 }
 
 // NeedsApproval reports whether a step destroys something, or interrupts a guest or its pods.
 func NeedsApproval(s *homelabv1.Step) bool {
-	return destroys(s) || action.Of(s.GetAction()).Disruptive ||
+	return isDestructive(s) || action.Of(s.GetAction()).Disruptive ||
 		slices.Contains([]homelabv1.Action{
 			homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_MIGRATE, homelabv1.Action_ACTION_CLEAN,
 			homelabv1.Action_ACTION_HOST_INSTALL, homelabv1.Action_ACTION_REBOOT,
 		}, s.GetAction())
 }
 
-func destroys(s *homelabv1.Step) bool {
+func isDestructive(s *homelabv1.Step) bool {
 	return s.GetDestroys() || action.Of(s.GetAction()).AlwaysDestroys || len(s.GetDeletes()) > 0
 }
 
-// effect identifies what a step does to which object. It omits the host of a guest's step, because the server that a
+// effectKey identifies what a step does to which object. It omits the host of a guest's step, because the server that a
 // step goes through can differ between two plans.
-func effect(s *homelabv1.Step) string {
+func effectKey(s *homelabv1.Step) string {
 	return fmt.Sprintf("%s %s %d %s", s.GetAction(), cmp.Or(s.GetGuest(), s.GetId()), s.GetVmid(), s.GetTarget())
 }
 
@@ -62,7 +62,7 @@ func Unapproved(p *homelabv1.Plan, confirmed *Approval) []*homelabv1.Step {
 	stopped := map[string]bool{}
 	shown := make(map[string]*homelabv1.Step)
 	for _, s := range confirmed.GetPreview().GetSteps() {
-		shown[effect(s)] = s
+		shown[effectKey(s)] = s
 		if s.GetAction() == homelabv1.Action_ACTION_STOP {
 			stopped[s.GetGuest()] = true
 		}
@@ -73,15 +73,15 @@ func Unapproved(p *homelabv1.Plan, confirmed *Approval) []*homelabv1.Step {
 			return true // the stop would end those pods anyway
 		}
 		recreates := slices.Contains(confirmed.GetRecreates(), s.GetGuest()) && losesOnlySystemDisk(s)
-		return !NeedsApproval(s) || recreates || confirmedRepair(s, confirmed) || covers(shown[effect(s)], s)
+		return !NeedsApproval(s) || recreates || isConfirmedRepair(s, confirmed) || coversDestruction(shown[effectKey(s)], s)
 	})
 }
 
-// confirmedRepair reports whether s belongs to an announced repair. A repair in place needs no preview. Each step of a
+// isConfirmedRepair reports whether s belongs to an announced repair. A repair in place needs no preview. Each step of a
 // recreation needs the preview of the guest's destruction, and a step that destroys something needs its own.
-func confirmedRepair(s *homelabv1.Step, confirmed *Approval) bool {
+func isConfirmedRepair(s *homelabv1.Step, confirmed *Approval) bool {
 	switch {
-	case !slices.Contains(confirmed.GetRepairs(), s.GetGuest()), destroys(s):
+	case !slices.Contains(confirmed.GetRepairs(), s.GetGuest()), isDestructive(s):
 		return false
 	case action.Of(s.GetAction()).Repair != "":
 		return true
@@ -110,8 +110,8 @@ func losesOnlySystemDisk(s *homelabv1.Step) bool {
 		!slices.ContainsFunc(l.GetVolumes(), func(v *homelabv1.Volume) bool { return !slices.Contains(assess.StandardSlots, v.GetSlot()) })
 }
 
-// covers reports whether the step that was shown destroys at least what s destroys. shown may be nil.
-func covers(shown, s *homelabv1.Step) bool {
+// coversDestruction reports whether the step that was shown destroys at least what s destroys. shown may be nil.
+func coversDestruction(shown, s *homelabv1.Step) bool {
 	if shown == nil {
 		return false
 	}
@@ -123,15 +123,15 @@ func covers(shown, s *homelabv1.Step) bool {
 		return false
 	}
 	losesMore := loss.Unlisted(cmp.Or(shown.GetLoss(), &homelabv1.Loss{}), s.GetLoss()) != ""
-	return !losesMore && within(s.GetDeletes(), shown.GetDeletes()) && within(s.GetPackages().GetRemovals(), shown.GetPackages().GetRemovals())
+	return !losesMore && isSubset(s.GetDeletes(), shown.GetDeletes()) && isSubset(s.GetPackages().GetRemovals(), shown.GetPackages().GetRemovals())
 }
 
 // risksMore reports whether a step accepts a risk that the confirmed step did not. Older releases have recorded no risks.
 func risksMore(shown, now *homelabv1.SafetyCheck) bool {
-	return shown != nil && !now.GetUrgent() && !within(now.GetAccepted(), shown.GetAccepted())
+	return shown != nil && !now.GetUrgent() && !isSubset(now.GetAccepted(), shown.GetAccepted())
 }
 
-func within(names, all []string) bool {
+func isSubset(names, all []string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(all, name) })
 }
 
@@ -144,14 +144,14 @@ func Digest(p *homelabv1.Plan) string {
 
 	for _, s := range p.GetNext().GetPreview().GetSteps() {
 		for _, kernel := range s.GetPackages().GetUnneededKernels() {
-			lines = append(lines, effect(s)+" "+kernel)
+			lines = append(lines, effectKey(s)+" "+kernel)
 		}
 		for _, risk := range s.GetSafety().GetAccepted() {
-			lines = append(lines, effect(s)+" "+risk)
+			lines = append(lines, effectKey(s)+" "+risk)
 		}
 		if NeedsApproval(s) {
 			deletes := slices.Concat(s.GetDeletes(), s.GetPackages().GetRemovals())
-			lines = append(lines, fmt.Sprintf("%s %t %q %q", effect(s), s.GetDestroys(), loss.Lines(s.GetLoss()), deletes))
+			lines = append(lines, fmt.Sprintf("%s %t %q %q", effectKey(s), s.GetDestroys(), loss.Lines(s.GetLoss()), deletes))
 		}
 	}
 

@@ -9,7 +9,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-func TestWhatAConfirmedPreviewCovers(t *testing.T) {
+func TestConfirmedPreviewCoverage(t *testing.T) {
 	volumes := func(slots ...string) *homelabv1.Loss {
 		l := &homelabv1.Loss{}
 		for _, slot := range slots {
@@ -54,7 +54,7 @@ func TestWhatAConfirmedPreviewCovers(t *testing.T) {
 	}
 }
 
-func TestARestoreMayRemoveOnlyTheNodesOfGuestsThatItJoins(t *testing.T) {
+func TestRestoreMayRemoveOnlyTheNodesOfGuestsThatItJoins(t *testing.T) {
 	step := func(a homelabv1.Action, guest string) *homelabv1.Step {
 		return &homelabv1.Step{Id: a.String() + "/" + guest, Action: a, Guest: guest}
 	}
@@ -70,7 +70,7 @@ func TestARestoreMayRemoveOnlyTheNodesOfGuestsThatItJoins(t *testing.T) {
 }
 
 // Release c594e4f stopped the only server without a drain.
-func TestAnApprovedStopCoversTheDrainOfThatGuest(t *testing.T) {
+func TestApprovedStopCoversTheDrainOfThatGuest(t *testing.T) {
 	approval := ApprovalOf(&homelabv1.Plan{Steps: []*homelabv1.Step{{Action: homelabv1.Action_ACTION_STOP, Guest: "k3s-1"}}})
 	p := &homelabv1.Plan{Steps: []*homelabv1.Step{
 		{Action: homelabv1.Action_ACTION_DRAIN, Guest: "k3s-1"}, {Action: homelabv1.Action_ACTION_DRAIN, Guest: "k3s-2"},
@@ -80,7 +80,7 @@ func TestAnApprovedStopCoversTheDrainOfThatGuest(t *testing.T) {
 	}
 }
 
-func TestNoApprovalCountsTwice(t *testing.T) {
+func TestApprovalCountsOnlyOnce(t *testing.T) {
 	first := &homelabv1.Step{Id: "reboot/pve1", Action: homelabv1.Action_ACTION_REBOOT}
 	second := &homelabv1.Step{Id: "reboot/pve2", Action: homelabv1.Action_ACTION_REBOOT}
 	p := &homelabv1.Plan{Steps: []*homelabv1.Step{first, second}}

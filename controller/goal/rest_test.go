@@ -13,7 +13,7 @@ func stageOn(kind assess.OperationKind, host string) *assess.Operation {
 	return &assess.Operation{Kind: kind, Host: host, Maintenance: &assess.MaintenanceStage{}}
 }
 
-func TestTheWayOutRepeatsNothingThatWasDone(t *testing.T) {
+func TestFixDoesNotRepeatFinishedWork(t *testing.T) {
 	reboot := &Command{Name: remediation.RebootHost, Args: []string{"pve1", "pve2", "pve3"}}
 	update := &Command{Name: remediation.Update, Args: []string{"--hosts"}}
 	waits := stageOn(assess.OpUndrain, "pve2")

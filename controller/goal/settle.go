@@ -41,8 +41,8 @@ func (g *Goal) isIncludedIn(c *Command, sameSpec bool) bool {
 	}
 	hosts, guests := g.remainingMachines()
 	names := c.Name.To("", c.Args...).Names()
-	hasHosts := slices.Contains(c.Args, "--hosts") || within(hosts, names)
-	hasGuests := len(names) == 0 || within(guests, names)
+	hasHosts := slices.Contains(c.Args, "--hosts") || isSubset(hosts, names)
+	hasGuests := len(names) == 0 || isSubset(guests, names)
 	return hasHosts && hasGuests
 }
 

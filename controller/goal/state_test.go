@@ -25,7 +25,7 @@ func TestEveryStateMeetsEveryEvent(t *testing.T) {
 	}
 }
 
-func TestAFailureIsKeptAndEndsTheApproval(t *testing.T) {
+func TestFailureIsKeptAndEndsTheApproval(t *testing.T) {
 	g := Goal{State: Running, Confirmed: &Approval{Recreates: []string{"web"}}}
 	g = Next(g, Event{Kind: Fail, Cause: "first", Run: 7}, noon)
 	g = Next(g, Event{Kind: Fail, Cause: "second", Run: 8}, noon.Add(time.Hour))

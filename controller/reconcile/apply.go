@@ -54,9 +54,9 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 		}
 	}()
 
-	tracker := &goalTracker{fleet: r.fleet, life: r.life, lock: lock, nextStage: r.nextStage, rebootLimit: r.engine.Timing.HostReboot, rollsBack: req.Options.Op.RollsBack()}
+	tracker := &goalTracker{fleet: r.fleet, life: r.life, lock: lock, nextStage: r.nextStage, rebootTimeout: r.engine.Timing.HostReboot, rollsBack: req.Options.Op.RollsBack()}
 	if first.Resumed {
-		if err := tracker.claim(ctx, req); err != nil {
+		if err := tracker.claimInterruptedGoal(ctx, req); err != nil {
 			return err
 		}
 	}
@@ -83,6 +83,6 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 			r.fleet.Log.Warn("guests not started again", "error", rollbackErr)
 		}
 	}
-	tracker.end(ctx, first, err)
+	tracker.recordOutcome(ctx, first, err)
 	return err
 }

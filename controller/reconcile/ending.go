@@ -11,9 +11,9 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// end stores what has become of the request. first is its first stage, and runErr the error of its last run. If the controller
+// recordOutcome stores what has become of the request. first is its first stage, and runErr the error of its last run. If the controller
 // ends, or has lost the lock, the record stays for the next one.
-func (t *goalTracker) end(ctx context.Context, first request.Stage, runErr error) {
+func (t *goalTracker) recordOutcome(ctx context.Context, first request.Stage, runErr error) {
 	cause := context.Cause(ctx)
 	if errors.Is(cause, engine.ErrShutdown) || errors.Is(cause, store.ErrLockLost) || t.life.Err() != nil {
 		return

@@ -25,7 +25,7 @@ func (t *goalTracker) keepFailure(event goal.Event) error {
 	}
 	failed := goal.Next(*t.stored, event, t.fleet.Now())
 	return t.fleet.Store.Goals.ChangeFailed(t.life, t.at, func(all []goal.Goal) []goal.Goal {
-		all = dismiss(all, t.fleet.Now(), func(g goal.Goal) bool { return g.IsSettledBy(&failed, true) })
+		all = dismissMatching(all, t.fleet.Now(), func(g goal.Goal) bool { return g.IsSettledBy(&failed, true) })
 		all = append(all, failed)
 		return all[max(0, len(all)-mostFailedGoals):]
 	})
@@ -67,10 +67,10 @@ func dismissOf(ctx context.Context, f *fleet.Fleet, one *specs.Spec, match func(
 	if !slices.ContainsFunc(one.FailedGoals, match) {
 		return nil
 	}
-	return f.Store.Goals.ChangeFailed(ctx, one.ID, func(all []goal.Goal) []goal.Goal { return dismiss(all, f.Now(), match) })
+	return f.Store.Goals.ChangeFailed(ctx, one.ID, func(all []goal.Goal) []goal.Goal { return dismissMatching(all, f.Now(), match) })
 }
 
-func dismiss(all []goal.Goal, now time.Time, match func(goal.Goal) bool) (failed []goal.Goal) {
+func dismissMatching(all []goal.Goal, now time.Time, match func(goal.Goal) bool) (failed []goal.Goal) {
 	for _, g := range all {
 		if match(g) {
 			g = goal.Next(g, goal.Event{Kind: goal.Dismiss}, now)

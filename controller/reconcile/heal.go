@@ -20,7 +20,7 @@ const (
 func (r *Reconciler) Heal(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	if w.Specs.Own.Heals() && !r.tasksOf(w.SpecID()).resuming.running.Load() {
 		w.Request = fleet.PlanOptions{Heal: true}
-		r.repair(ctx, &r.tasksOf(w.SpecID()).healing, ByHeal, r.engine.Timing.HealRetry, sp, w)
+		r.runRepair(ctx, &r.tasksOf(w.SpecID()).healing, ByHeal, r.engine.Timing.HealRetry, sp, w)
 	}
 }
 
@@ -28,12 +28,12 @@ func (r *Reconciler) Heal(ctx context.Context, sp *spec.Spec, w fleet.State) {
 // no heal: auto, because it changes no VM, and because the next boot of the host would leave the guest off.
 func (r *Reconciler) PlaceSnippets(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	w.Request = fleet.PlanOptions{Op: &assess.Operation{Kind: assess.OpSnippets}}
-	r.repair(ctx, &r.tasksOf(w.SpecID()).placing, BySnippets, r.engine.Timing.SnapshotRetry, sp, w)
+	r.runRepair(ctx, &r.tasksOf(w.SpecID()).placing, BySnippets, r.engine.Timing.SnapshotRetry, sp, w)
 }
 
-// repair runs the plan for the request in w, if it has steps. The run has the same rules and the same lock as any other,
+// runRepair runs the plan for the request in w, if it has steps. The run has the same rules and the same lock as any other,
 // so of several controllers only one repairs. After a failure it pauses for retry.
-func (r *Reconciler) repair(ctx context.Context, u *backoff, by string, retry time.Duration, sp *spec.Spec, w fleet.State) {
+func (r *Reconciler) runRepair(ctx context.Context, u *backoff, by string, retry time.Duration, sp *spec.Spec, w fleet.State) {
 	if w.Paused != "" || u.running.Load() || r.fleet.Now().UnixNano() < u.after.Load() {
 		return
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// locked returns a Reconciler without agents, and the run lock, which holder has taken.
-func locked(t *testing.T, holder string, holderAlive bool) (*Reconciler, *store.Lock) {
+// newLockedReconciler returns a Reconciler without agents, and the run lock, which holder has taken.
+func newLockedReconciler(t *testing.T, holder string, holderAlive bool) (*Reconciler, *store.Lock) {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	st, err := store.Open(t.Context(), store.Config{Dir: t.TempDir(), Fleet: fleettest.Name, Controller: "controller-1", Log: log, NoSync: true})
@@ -34,7 +34,7 @@ func locked(t *testing.T, holder string, holderAlive bool) (*Reconciler, *store.
 	return r, lock
 }
 
-func TestWhichHolderOfTheRunLockIsWaitedFor(t *testing.T) {
+func TestWaitForRunLockDependsOnHolder(t *testing.T) {
 	for name, c := range map[string]struct {
 		holder string
 		alive  bool
@@ -47,7 +47,7 @@ func TestWhichHolderOfTheRunLockIsWaitedFor(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r, held := locked(t, c.holder, c.alive)
+			r, held := newLockedReconciler(t, c.holder, c.alive)
 			calls := 0
 			r.fleet.Now = func() time.Time {
 				calls++

@@ -16,7 +16,7 @@ func (r *Reconciler) nextStage(res engine.Result) *request.Stage {
 		return nil
 	}
 	if !res.Complete && !res.Stage.Options.Op.RollsBack() { // the guests of the other Specs start in any case
-		return r.escalation(res)
+		return r.nextRepairStage(res)
 	}
 
 	p := res.Plan
@@ -50,11 +50,11 @@ func addsAnything(next, first *homelabv1.Plan) bool {
 // start, restart of k3s, reset, recreation, and a wait for an earlier run's repair before them.
 const maxRepairParts = 5
 
-// escalation returns the stage that tries the next repair, or nil. Some steps of the run have not succeeded.
+// nextRepairStage returns the stage that tries the next repair, or nil. Some steps of the run have not succeeded.
 //
 // The next stage is the same apply again, so it would repeat every failed step. That is harmless only for a boot or a
 // join, which may have failed because the unhealthy guest was missing in the quorum.
-func (r *Reconciler) escalation(res engine.Result) *request.Stage {
+func (r *Reconciler) nextRepairStage(res engine.Result) *request.Stage {
 	p := res.Plan
 	confirmed := res.Stage.Approved(p)
 	var unrepaired []*homelabv1.Step

@@ -51,7 +51,7 @@ func New(f *fleet.Fleet, planner *request.Planner, runner *engine.Engine, hooks 
 
 // Reconcile starts in the background what is due for a stored Spec. w must be a state with checks of its guests.
 func (r *Reconciler) Reconcile(ctx context.Context, sp *spec.Spec, w fleet.State) {
-	r.resume(ctx, sp, w)
+	r.resumeGoal(ctx, sp, w)
 	r.Heal(ctx, sp, w)
 	r.PlaceSnippets(ctx, sp, w)
 	r.UpdateInWindow(ctx, sp, w)

@@ -18,16 +18,16 @@ import (
 // ByGoal is the requester, in the audit log, of a run that continues an interrupted goal.
 const ByGoal = "goal"
 
-// resume goes on with a Spec's interrupted goal in the background, as soon as that can make progress. Like any later stage, it
+// resumeGoal goes on with a Spec's interrupted goal in the background, as soon as that can make progress. Like any later stage, it
 // stops before it destroys or interrupts anything that was not confirmed.
-func (r *Reconciler) resume(ctx context.Context, sp *spec.Spec, w fleet.State) {
+func (r *Reconciler) resumeGoal(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	g := w.Specs.Own.Goal
 	u := r.tasksOf(w.SpecID())
 	if g == nil || u.resuming.running.Load() || !r.lockIsFree(ctx) {
 		return
 	}
 	if w.Paused != "" {
-		r.postpone(ctx, w.Specs.Own, goal.Hold, w.Paused)
+		r.postponeGoal(ctx, w.Specs.Own, goal.Hold, w.Paused)
 		return
 	}
 
@@ -60,7 +60,7 @@ func (r *Reconciler) resume(ctx context.Context, sp *spec.Spec, w fleet.State) {
 		return
 	}
 	if why := goal.Obstacle(p); why != "" && len(p.GetSteps()) == 0 && !p.GetForgetsCluster() {
-		r.postpone(ctx, w.Specs.Own, goal.Block, why)
+		r.postponeGoal(ctx, w.Specs.Own, goal.Block, why)
 		return
 	}
 
@@ -78,8 +78,8 @@ func (r *Reconciler) resume(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	})
 }
 
-// postpone notes why a Spec's interrupted goal does not go on yet.
-func (r *Reconciler) postpone(ctx context.Context, one *specs.Spec, kind goal.EventKind, why string) {
+// postponeGoal notes why a Spec's interrupted goal does not go on yet.
+func (r *Reconciler) postponeGoal(ctx context.Context, one *specs.Spec, kind goal.EventKind, why string) {
 	r.tasksOf(one.ID).goalWaits.Store(&goalWait{one.Goal.ID, why})
 	if _, _, err := r.fleet.Store.Goals.Apply(ctx, one.ID, one.Goal.ID, goal.Event{Kind: kind}, r.fleet.Now()); err != nil {
 		r.fleet.Log.Warn("state of the goal not stored", "error", err)

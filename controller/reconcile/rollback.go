@@ -32,7 +32,7 @@ func (t *goalTracker) rollBack(ended request.Stage, event goal.Event) *request.S
 	ended.Stages = parts
 	req, _ := ended.Next(nil)
 	next := &request.Stage{Request: req, Number: ended.Number + 1}
-	next.AwaitUntil(t.fleet.Now().Add(t.rebootLimit))
+	next.AwaitUntil(t.fleet.Now().Add(t.rebootTimeout))
 	t.rollsBack = true
 	if !t.IsStored() {
 		return next
@@ -41,7 +41,7 @@ func (t *goalTracker) rollBack(ended request.Stage, event goal.Event) *request.S
 	if failed {
 		err = t.keepFailure(event)
 	}
-	if err := errors.Join(err, t.put(t.life, *next)); err != nil {
+	if err := errors.Join(err, t.storeStage(t.life, *next)); err != nil {
 		t.fleet.Log.Warn("goal not stored", "error", err)
 	}
 	return next

@@ -54,14 +54,14 @@ func (r *Reconciler) snapshotDue(sp *spec.Spec, w fleet.State, last store.Snapsh
 		return false
 	}
 	every := sp.K3s.Snapshots.Every
-	if len(last.Hosts) == 1 && answeringHosts(sp, w) > 1 {
+	if len(last.Hosts) == 1 && countReachableHosts(sp, w) > 1 {
 		every /= 4 // the last snapshot has no second copy, and a new snapshot can get one
 	}
 	return last.At.IsZero() || r.fleet.Now().Sub(since) >= every
 }
 
-// answeringHosts counts the enabled hosts that answer.
-func answeringHosts(sp *spec.Spec, w fleet.State) (n int) {
+// countReachableHosts counts the enabled hosts that answer.
+func countReachableHosts(sp *spec.Spec, w fleet.State) (n int) {
 	for name, h := range sp.Hosts {
 		if h.Enabled && fleet.Answers(w.Hosts[name]) {
 			n++

@@ -18,11 +18,11 @@ import (
 
 // goalTracker follows the request that holds the run lock, and keeps its record if it is a goal.
 type goalTracker struct {
-	fleet       *fleet.Fleet
-	life        context.Context
-	nextStage   func(engine.Result) *request.Stage
-	lock        *store.Lock
-	rebootLimit time.Duration // Timing.HostReboot
+	fleet         *fleet.Fleet
+	life          context.Context
+	nextStage     func(engine.Result) *request.Stage
+	lock          *store.Lock
+	rebootTimeout time.Duration // Timing.HostReboot
 
 	stored  *goal.Goal     // nil if the request has no record
 	at      store.SpecID   // the Spec that has the record
@@ -41,7 +41,7 @@ func (t *goalTracker) Begin(ctx context.Context, stage request.Stage, w fleet.St
 		return "", nil
 	case stage.GoalID != "" && (len(p.GetSteps()) > 0 || p.GetNext() != nil):
 		stage.Approval = stage.Approved(p)
-		if err := t.put(ctx, stage); err != nil || t.IsStored() {
+		if err := t.storeStage(ctx, stage); err != nil || t.IsStored() {
 			return "", err
 		}
 	}
@@ -79,15 +79,15 @@ func (t *goalTracker) Advance(res engine.Result) *request.Stage {
 	if !t.IsStored() {
 		return next
 	}
-	if err := t.put(t.life, *next); err != nil {
+	if err := t.storeStage(t.life, *next); err != nil {
 		t.fleet.Log.Warn("goal not stored", "error", err)
 	}
 	return next
 }
 
-// put stores a stage, unless its Spec is not the stored one, or it is too large. Such a goal runs all the same, and a person must
+// storeStage stores a stage, unless its Spec is not the stored one, or it is too large. Such a goal runs all the same, and a person must
 // continue it.
-func (t *goalTracker) put(ctx context.Context, stage request.Stage) error {
+func (t *goalTracker) storeStage(ctx context.Context, stage request.Stage) error {
 	set, err := t.fleet.Specs(ctx)
 	if err != nil {
 		return err
@@ -116,8 +116,8 @@ func (t *goalTracker) put(ctx context.Context, stage request.Stage) error {
 	return err
 }
 
-// claim takes over the record of an interrupted goal, unless another run has ended or replaced it.
-func (t *goalTracker) claim(ctx context.Context, req request.Request) error {
+// claimInterruptedGoal takes over the record of an interrupted goal, unless another run has ended or replaced it.
+func (t *goalTracker) claimInterruptedGoal(ctx context.Context, req request.Request) error {
 	set, err := t.fleet.Specs(ctx)
 	if err != nil {
 		return err

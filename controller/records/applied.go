@@ -77,8 +77,8 @@ func (r *Guest) Release(slots []string) {
 	}
 }
 
-// applied writes into rec the settings of the Spec that a step has given the VM.
-func (r *Run) applied(rec *Guest, s *homelabv1.Step) {
+// recordAppliedSettings writes into rec the settings of the Spec that a step has given the VM.
+func (r *Run) recordAppliedSettings(rec *Guest, s *homelabv1.Step) {
 	g := r.sp.Guests[s.GetGuest()]
 	if g == nil {
 		return

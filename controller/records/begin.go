@@ -30,7 +30,7 @@ type StepInput struct {
 // interface, and the next run finishes what was interrupted.
 func (r *Run) Begin(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, error) {
 	writes, err := r.prepare(s, known, b)
-	return append(writes, r.closeGate(s, known)...), err
+	return append(writes, r.recordPendingCommands(s, known)...), err
 }
 
 func (r *Run) prepare(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, error) {
@@ -42,18 +42,18 @@ func (r *Run) prepare(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, er
 	rec, recorded := known(guest)
 	var writes []Write
 	if recorded {
-		writes = r.intent(s, rec)
+		writes = r.recordIntent(s, rec)
 	}
 
 	stated := r.sp.Guests[guest]
 	joinsAsNew := recorded && rec.Lifecycle().Membership != Member && stated != nil && stated.IsK3sNode()
 	switch a := s.GetAction(); {
 	case a == homelabv1.Action_ACTION_CREATE:
-		return append(writes, Write{Guest: guest, Change: r.creation(s, b)}), nil
+		return append(writes, Write{Guest: guest, Change: r.recordCreation(s, b)}), nil
 	case a == homelabv1.Action_ACTION_CHANGE:
-		return append(writes, Write{Guest: guest, Change: r.settings(s, b)}), nil
+		return append(writes, Write{Guest: guest, Change: r.recordPendingSettings(s, b)}), nil
 	case action.VariantOf(s).Renames():
-		renamed, err := renaming(s, known)
+		renamed, err := renamedRecord(s, known)
 		return append(writes, Put(renamed)), err
 	case a == homelabv1.Action_ACTION_UPDATE && !action.LiveOnly(s.GetChanges()):
 		// The next run finishes an interrupted update, even if the files no longer differ.
@@ -61,7 +61,7 @@ func (r *Run) prepare(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, er
 	case action.Of(a).Joins && joinsAsNew:
 		return append(writes, Update(guest, func(rec *Guest) { rec.addAppliedK3sKeys(r.sp, stated) })), nil
 	case action.VariantOf(s) == action.RestoreSystemDisk:
-		undo, err := r.undo(s)
+		undo, err := r.recordUndoStart(s)
 		return append(writes, undo), err
 	case action.VariantOf(s).OnRetainedDisk() && s.GetHolderUuid() == "" && (a == homelabv1.Action_ACTION_DETACH || a == homelabv1.Action_ACTION_DESTROY):
 		return append(writes, newRollbackDiskVM(s, b)), nil
@@ -73,9 +73,9 @@ func (r *Run) prepare(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, er
 	return writes, nil
 }
 
-// intent notes that a step is part of a recreation, or stops the guest. If the run is interrupted, the next run
+// recordIntent notes that a step is part of a recreation, or stops the guest. If the run is interrupted, the next run
 // then finishes the recreation, or starts the guest instead of recreating it.
-func (r *Run) intent(s *homelabv1.Step, rec Guest) []Write {
+func (r *Run) recordIntent(s *homelabv1.Step, rec Guest) []Write {
 	guest := s.GetGuest()
 	info := action.Of(s.GetAction())
 	switch recreated := r.Recreates(guest); {
@@ -95,9 +95,9 @@ func (r *Run) intent(s *homelabv1.Step, rec Guest) []Write {
 	return nil
 }
 
-// settings notes the MAC of a new interface, and both the old and the new settings. Until the result arrives, the VM may have
+// recordPendingSettings notes the MAC of a new interface, and both the old and the new settings. Until the result arrives, the VM may have
 // either, and either must be removed when it leaves the Spec.
-func (r *Run) settings(s *homelabv1.Step, b StepInput) Change {
+func (r *Run) recordPendingSettings(s *homelabv1.Step, b StepInput) Change {
 	return func(rec *Guest) error {
 		stated := r.sp.Guests[s.GetGuest()]
 		have := r.VM(s).GetHardware()
@@ -157,8 +157,8 @@ func assignMACs(g *spec.Guest, had []string, newMAC func() string) []string {
 	return macs
 }
 
-// renaming returns a guest's record under its new name.
-func renaming(s *homelabv1.Step, known Lookup) (Guest, error) {
+// renamedRecord returns a guest's record under its new name.
+func renamedRecord(s *homelabv1.Step, known Lookup) (Guest, error) {
 	old, ok := known(s.GetWas())
 	if !ok { // an earlier attempt was interrupted
 		old, ok = known(s.GetGuest())
@@ -202,8 +202,8 @@ func (r *Run) ObservedRollbackDiskVM(s *homelabv1.Step) (RollbackDiskVM, error) 
 	return RollbackDiskVM{VMID: vm.GetVmid(), UUID: vm.GetUuid(), Name: m.Guest, Generation: m.Generation}, nil
 }
 
-// undo notes the origin of the system disk that the guest gets back, and clears what the record says about the present one.
-func (r *Run) undo(s *homelabv1.Step) (Write, error) {
+// recordUndoStart notes the origin of the system disk that the guest gets back, and clears what the record says about the present one.
+func (r *Run) recordUndoStart(s *homelabv1.Step) (Write, error) {
 	keeper, err := r.ObservedRollbackDiskVM(s)
 	kept, _ := mark.KeptOf(keeper.Name)
 	return Update(s.GetGuest(), func(rec *Guest) {

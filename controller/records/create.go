@@ -18,8 +18,8 @@ type NewVM struct {
 	ImageSHA256, CDROMSHA256 string
 }
 
-// creation turns a guest's record into that of the VM which a step creates.
-func (r *Run) creation(s *homelabv1.Step, b StepInput) Change {
+// recordCreation turns a guest's record into that of the VM which a step creates.
+func (r *Run) recordCreation(s *homelabv1.Step, b StepInput) Change {
 	return func(rec *Guest) error {
 		g := r.sp.Guests[s.GetGuest()]
 		if g == nil {
@@ -39,7 +39,7 @@ func (r *Run) creation(s *homelabv1.Step, b StepInput) Change {
 			return nil
 		}
 
-		next, err := identify(*rec, s, b.UUID, b.Now)
+		next, err := withNewIdentity(*rec, s, b.UUID, b.Now)
 		if err != nil {
 			return err
 		}
@@ -71,9 +71,9 @@ func (r *Run) creation(s *homelabv1.Step, b StepInput) Change {
 	}
 }
 
-// identify derives the identity of a new VM from the guest's previous record. newUUID is the uuid that this run has for
+// withNewIdentity derives the identity of a new VM from the guest's previous record. newUUID is the uuid that this run has for
 // the guest, if it needs one.
-func identify(rec Guest, s *homelabv1.Step, newUUID string, now time.Time) (Guest, error) {
+func withNewIdentity(rec Guest, s *homelabv1.Step, newUUID string, now time.Time) (Guest, error) {
 	samePlace := rec.UUID != "" && rec.Host == s.GetHost() && rec.VMID == s.GetVmid()
 	sameVM := samePlace && (s.GetUuid() == "" || rec.UUID == s.GetUuid())
 	switch {

@@ -8,14 +8,14 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// closeGate notes, before a step interrupts a guest, which commands the plan or a later part runs afterwards. If the run does not
+// recordPendingCommands notes, before a step interrupts a guest, which commands the plan or a later part runs afterwards. If the run does not
 // get that far, the next one runs them.
-func (r *Run) closeGate(s *homelabv1.Step, known Lookup) []Write {
+func (r *Run) recordPendingCommands(s *homelabv1.Step, known Lookup) []Write {
 	guest := s.GetGuest()
 	a := s.GetAction()
 	interrupts := action.Of(a).Disruptive || a == homelabv1.Action_ACTION_MIGRATE || a == homelabv1.Action_ACTION_CREATE
-	own := r.follows(s, homelabv1.Action_ACTION_VERIFY) || r.verifiesAfterReboot(s, known)
-	cluster := r.follows(s, homelabv1.Action_ACTION_VERIFY_CLUSTER)
+	own := r.hasLaterStep(s, homelabv1.Action_ACTION_VERIFY) || r.verifiesAfterReboot(s, known)
+	cluster := r.hasLaterStep(s, homelabv1.Action_ACTION_VERIFY_CLUSTER)
 	if !interrupts || (!own && !cluster) {
 		return nil
 	}
@@ -41,8 +41,8 @@ func (r *Run) verifiesAfterReboot(s *homelabv1.Step, known Lookup) bool {
 	return atWork && len(g.Verify) > 0
 }
 
-// follows reports whether the guest of s has a step with an action after s.
-func (r *Run) follows(s *homelabv1.Step, a homelabv1.Action) bool {
+// hasLaterStep reports whether the guest of s has a step with an action after s.
+func (r *Run) hasLaterStep(s *homelabv1.Step, a homelabv1.Action) bool {
 	passed := false
 	for _, other := range r.byGuest[s.GetGuest()] {
 		if passed && other.GetAction() == a {

@@ -7,7 +7,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-func TestAnInterruptionNotesTheChecksThatFollowIt(t *testing.T) {
+func TestInterruptionNotesTheChecksThatFollowIt(t *testing.T) {
 	const stop, verify, verifyCluster = homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_VERIFY, homelabv1.Action_ACTION_VERIFY_CLUSTER
 	sp := &spec.Spec{Guests: map[string]*spec.Guest{"w-1": {Name: "w-1", Verify: []string{"true"}, K3s: &spec.Member{Role: spec.RoleAgent}}}}
 	for _, c := range []struct {
@@ -47,7 +47,7 @@ func TestAnInterruptionNotesTheChecksThatFollowIt(t *testing.T) {
 	}
 }
 
-func TestAFailureCountsOnlyWhileItsCommandsCanRun(t *testing.T) {
+func TestFailureCountsOnlyWhileItsCommandsCanRun(t *testing.T) {
 	commands := []string{"true"}
 	member := &spec.Member{Role: spec.RoleAgent}
 	sp := &spec.Spec{K3s: &spec.K3s{Verify: commands}}

@@ -211,8 +211,8 @@ func (r *Guest) setNodeName(name string, before Guest) {
 	}
 }
 
-// keepMembers is how many names EtcdMembers keeps.
-const keepMembers = 16
+// maxRememberedMembers is how many names EtcdMembers keeps.
+const maxRememberedMembers = 16
 
 // SetEtcdMember records the present name of the server's etcd member, and reports whether it is a new one.
 func (r *Guest) SetEtcdMember(name string) bool {
@@ -221,7 +221,7 @@ func (r *Guest) SetEtcdMember(name string) bool {
 		return false
 	}
 	earlier := slices.DeleteFunc(slices.Clone(r.EtcdMembers), func(old string) bool { return old == name })
-	r.EtcdMembers = append(earlier[max(0, len(earlier)+1-keepMembers):], name)
+	r.EtcdMembers = append(earlier[max(0, len(earlier)+1-maxRememberedMembers):], name)
 	return true
 }
 

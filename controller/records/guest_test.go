@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestAKeptDiskBringsBackOnlyMountsThatAreProven(t *testing.T) {
+func TestRetainedDiskRestoresOnlyProvenMounts(t *testing.T) {
 	mounts := map[string]string{"scsi1": "/srv"}
 	for name, c := range map[string]struct {
 		rec    Guest

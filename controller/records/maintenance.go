@@ -103,7 +103,7 @@ func (m Maintenance) Open() bool { return m.State != "" && m.State != UpdateDone
 // Overdue reports whether the machine should be back by now.
 func (m Maintenance) Overdue(now time.Time) bool { return !m.DueBy.IsZero() && now.After(m.DueBy) }
 
-func (m *Maintenance) enter(state MaintenanceState) {
+func (m *Maintenance) enterState(state MaintenanceState) {
 	m.State = state
 	m.Failure = ""
 	m.Down = false
@@ -116,7 +116,7 @@ func (m *Maintenance) BeginInstall(run int64, system int32, pk *homelabv1.Packag
 	if system != m.System {
 		m.Trial = PackageSet{}
 	}
-	m.enter(Installing)
+	m.enterState(Installing)
 	m.Run = run
 	m.System = system
 	m.Trial = m.Trial.And(AtNextBoot(pk)).And(Pending(pk))
@@ -126,7 +126,7 @@ func (m *Maintenance) BeginInstall(run int64, system int32, pk *homelabv1.Packag
 
 // EndInstall notes that it has succeeded.
 func (m *Maintenance) EndInstall() {
-	m.enter(Installed)
+	m.enterState(Installed)
 	m.Complete = true
 	m.CatchUp(m.System)
 }
@@ -134,7 +134,7 @@ func (m *Maintenance) EndInstall() {
 // BeginStart notes that a guest is about to start. That matters only if an update waits for this boot.
 func (m *Maintenance) BeginStart(system int32, dueBy time.Time) {
 	if m.State == Installed && system == m.System {
-		m.enter(Rebooting)
+		m.enterState(Rebooting)
 		m.Booted = true
 		m.DueBy = dueBy
 	}
@@ -148,7 +148,7 @@ func (m *Maintenance) ExpectBack(bootID string, dueBy time.Time) {
 
 // BeginReboot notes that a host's reboot is about to be sent.
 func (m *Maintenance) BeginReboot(run int64, turn string, boots PackageSet) {
-	m.enter(Rebooting)
+	m.enterState(Rebooting)
 	m.Booted = true
 	m.Run = run
 	m.Turn = turn
@@ -159,7 +159,7 @@ func (m *Maintenance) BeginReboot(run int64, turn string, boots PackageSet) {
 // CancelReboot notes that the host has refused it.
 func (m *Maintenance) CancelReboot() {
 	if m.State == Rebooting {
-		m.enter(Installed)
+		m.enterState(Installed)
 		m.Turn = ""
 		m.Booted = false
 	}

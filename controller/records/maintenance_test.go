@@ -77,7 +77,7 @@ func TestOnlyTheWantedStateEndsAnUpdate(t *testing.T) {
 	}
 }
 
-func TestAnUnknownVersionCountsAsTheSame(t *testing.T) {
+func TestUnknownVersionCountsAsTheSame(t *testing.T) {
 	blocked := PackageSet{Versions: []string{"a=1", "b=1", "c=1", "d"}}
 	got := PackageSet{Versions: []string{"a=1", "b=2", "c", "d=2", "e"}}.Shared(blocked)
 	if want := []string{"a=1", "c", "d=2"}; !slices.Equal(got.Versions, want) {
@@ -85,7 +85,7 @@ func TestAnUnknownVersionCountsAsTheSame(t *testing.T) {
 	}
 }
 
-func TestAnInterruptedUpdateIsNotJudgedWhileDpkgIsLocked(t *testing.T) {
+func TestInterruptedUpdateIsNotJudgedWhileDpkgIsLocked(t *testing.T) {
 	locked := &homelabv1.Packages{Known: fact.Yes(""), Manager: "apt", LockedBy: "dpkg (process 812)"}
 	var m Maintenance
 	m.BeginInstall(1, 0, &homelabv1.Packages{Versions: []string{"a=1"}})

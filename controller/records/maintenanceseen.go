@@ -66,7 +66,7 @@ func (m *Maintenance) seeOtherSystem() {
 	m.Trial = PackageSet{}
 	m.DueBy = time.Time{}
 	if m.Suspect.IsZero() {
-		m.enter("")
+		m.enterState("")
 		return
 	}
 	m.Fail(cmp.Or(m.Failure, "the guest was recreated before the update was verified"))
@@ -81,7 +81,7 @@ func (m *Maintenance) seeWorking(pk *homelabv1.Packages) {
 	switch {
 	case pk.GetManager() == "": // not read yet
 		if m.State == Rebooting {
-			m.enter(Installed)
+			m.enterState(Installed)
 		}
 	case pk.GetUnfinished() && m.Complete: // another program installs
 	case pk.GetLockedBy() != "" && !m.Complete: // that program may be finishing the installation
@@ -91,7 +91,7 @@ func (m *Maintenance) seeWorking(pk *homelabv1.Packages) {
 		}
 		m.Down = false
 	case pk.GetRebootNeeded() != "":
-		m.enter(Installed)
+		m.enterState(Installed)
 		m.Complete = true
 		m.Booted = false
 		m.Worked = true
@@ -100,7 +100,7 @@ func (m *Maintenance) seeWorking(pk *homelabv1.Packages) {
 		m.Suspect = m.Suspect.And(m.Trial)
 		m.Fail("the machine has booted, but is not running kernel " + m.Trial.Kernel)
 	default:
-		m.enter(UpdateDone)
+		m.enterState(UpdateDone)
 		m.Complete = true
 		m.Trial = PackageSet{}
 		if m.Suspect.kernelRuns(pk) {

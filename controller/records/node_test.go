@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-func TestANewNodeGetsOnlyWhatOthersHadSet(t *testing.T) {
+func TestNewNodeGetsOnlyWhatOthersHadSet(t *testing.T) {
 	old := &homelabv1.Node{
 		Uid: "old", Cordoned: true, LabelsByHand: []string{"nvidia.com/device-plugin.config"},
 		Labels: []string{
@@ -35,7 +35,7 @@ func TestANewNodeGetsOnlyWhatOthersHadSet(t *testing.T) {
 	}
 }
 
-func TestAnUnfinishedNodeDoesNotReplaceWhatIsRemembered(t *testing.T) {
+func TestUnfinishedNodeDoesNotReplaceWhatIsRemembered(t *testing.T) {
 	rec := Guest{OldNode: &NodeSettings{UID: "old", Labels: []string{"zigbee=stick"}}}
 	for _, node := range []*homelabv1.Node{nil, {Uid: "new"}} {
 		if diff := cmp.Diff(rec.OldNode, rec.NextNode(node, nil)); diff != "" {

@@ -29,11 +29,11 @@ func (r *Run) Succeeded(s *homelabv1.Step, known Lookup, res Result) []Write {
 	old, recorded := known(guest)
 	switch subject := action.Of(s.GetAction()).Subject; {
 	case subject == action.OldDisk:
-		return r.freed(s, old)
+		return r.recordFreedDisk(s, old)
 	case subject != action.VM && subject != action.Cluster:
 		return nil
 	case RenamesHolder(s):
-		return carried(s, known)
+		return renameDeletedGuest(s, known)
 	}
 
 	managed := func(change func(*Guest)) []Write {
@@ -70,13 +70,13 @@ func (r *Run) Succeeded(s *homelabv1.Step, known Lookup, res Result) []Write {
 	case homelabv1.Action_ACTION_TAKEOVER:
 		return managed(func(rec *Guest) {
 			g := r.sp.Guests[guest]
-			rec.gotK3s(r.sp, g)
+			rec.setAppliedK3sConfig(r.sp, g)
 			rec.K3sFiles = k3s.InEffect(rec.Installation, r.sp.K3s.FilesOf(g.K3s))
 			rec.BackAt = res.Now
 		})
 	case homelabv1.Action_ACTION_UPDATE:
 		return managed(func(rec *Guest) {
-			rec.gotK3s(r.sp, r.sp.Guests[guest])
+			rec.setAppliedK3sConfig(r.sp, r.sp.Guests[guest])
 			if s.GetRestarts() {
 				rec.BackAt = res.Now
 			}
@@ -106,15 +106,15 @@ func (r *Run) Succeeded(s *homelabv1.Step, known Lookup, res Result) []Write {
 	default:
 	}
 
-	writes := []Write{r.worked(s, old, res)}
+	writes := []Write{r.recordStepResult(s, old, res)}
 	if action.VariantOf(s).Renames() {
 		writes = append(writes, Delete(s.GetWas()))
 	}
 	return writes
 }
 
-// carried gives the record of a deleted guest the new name that the VM with its disks has got.
-func carried(s *homelabv1.Step, known Lookup) []Write {
+// renameDeletedGuest gives the record of a deleted guest the new name that the VM with its disks has got.
+func renameDeletedGuest(s *homelabv1.Step, known Lookup) []Write {
 	old, recorded := known(s.GetWas())
 	if !recorded {
 		return nil
@@ -125,9 +125,9 @@ func carried(s *homelabv1.Step, known Lookup) []Write {
 	return []Write{Delete(s.GetWas())}
 }
 
-// freed notes that a guest's retained disk or placeholder VM is gone. The placeholder VM of a deleted guest is
+// recordFreedDisk notes that a guest's retained disk or placeholder VM is gone. The placeholder VM of a deleted guest is
 // destroyed together with all data disks of that guest.
-func (r *Run) freed(s *homelabv1.Step, old Guest) []Write {
+func (r *Run) recordFreedDisk(s *homelabv1.Step, old Guest) []Write {
 	if old.UUID == "" {
 		return nil
 	}
@@ -146,8 +146,8 @@ func (r *Run) freed(s *homelabv1.Step, old Guest) []Write {
 	})}
 }
 
-// worked notes what a step has done to its guest, and found out about it. old is the record until now.
-func (r *Run) worked(s *homelabv1.Step, old Guest, res Result) Write {
+// recordStepResult notes what a step has done to its guest, and found out about it. old is the record until now.
+func (r *Run) recordStepResult(s *homelabv1.Step, old Guest, res Result) Write {
 	g := old.AsCreated(r.sp.Guests[s.GetGuest()])
 	return Update(s.GetGuest(), func(rec *Guest) {
 		if s.GetAction() == homelabv1.Action_ACTION_ADOPT && !action.VariantOf(s).Renames() {
@@ -156,13 +156,13 @@ func (r *Run) worked(s *homelabv1.Step, old Guest, res Result) Write {
 		if action.Of(s.GetAction()).Joins && rec.Lifecycle().Membership != Member && g != nil {
 			rec.firstJoin(r.sp, g, res.Withheld)
 		}
-		rec.learn(s.GetAction(), res.Learned, g != nil && g.IsK3sNode(), res.Now)
-		r.effect(rec, s, res.Started)
+		rec.recordLearned(s.GetAction(), res.Learned, g != nil && g.IsK3sNode(), res.Now)
+		r.recordVMChange(rec, s, res.Started)
 	})
 }
 
-// effect writes into rec what a step has changed in the VM.
-func (r *Run) effect(rec *Guest, s *homelabv1.Step, started bool) {
+// recordVMChange writes into rec what a step has changed in the VM.
+func (r *Run) recordVMChange(rec *Guest, s *homelabv1.Step, started bool) {
 	guest := s.GetGuest()
 	if action.Of(s.GetAction()).Subject == action.VM && rec.UUID == s.GetUuid() {
 		rec.Host = s.GetHost() // Proxmox may have moved the VM
@@ -173,7 +173,7 @@ func (r *Run) effect(rec *Guest, s *homelabv1.Step, started bool) {
 		rec.MovedFrom = rec.Host
 		rec.Host = s.GetTarget()
 	case homelabv1.Action_ACTION_CREATE, homelabv1.Action_ACTION_CHANGE:
-		r.applied(rec, s)
+		r.recordAppliedSettings(rec, s)
 	case homelabv1.Action_ACTION_MOVE:
 		rec.Mounted(s.GetMoves())
 	case homelabv1.Action_ACTION_MOUNT:
@@ -192,7 +192,7 @@ func (r *Run) effect(rec *Guest, s *homelabv1.Step, started bool) {
 		}
 	case homelabv1.Action_ACTION_ADOPT:
 		if rec.Applied == nil && action.VariantOf(s) != action.TakeBack {
-			r.applied(rec, s)
+			r.recordAppliedSettings(rec, s)
 		}
 	case homelabv1.Action_ACTION_STOP:
 		if !r.Recreates(guest) && !r.Purges(guest) {
@@ -210,7 +210,7 @@ func (r *Run) effect(rec *Guest, s *homelabv1.Step, started bool) {
 func (r *Guest) firstJoin(sp *spec.Spec, g *spec.Guest, withheld []string) {
 	r.Role = RoleOf(g)
 	r.Removed = false
-	r.gotK3s(sp, g)
+	r.setAppliedK3sConfig(sp, g)
 	for _, f := range sp.K3s.Files(k3s.Server) {
 		if slices.Contains(withheld, f.Path) {
 			delete(r.K3sFiles, f.Setting)
@@ -228,15 +228,15 @@ func (r *Guest) firstJoin(sp *spec.Spec, g *spec.Guest, withheld []string) {
 	}
 }
 
-// gotK3s notes that the node has the k3s settings and files of the Spec.
-func (r *Guest) gotK3s(sp *spec.Spec, g *spec.Guest) {
+// setAppliedK3sConfig notes that the node has the k3s settings and files of the Spec.
+func (r *Guest) setAppliedK3sConfig(sp *spec.Spec, g *spec.Guest) {
 	r.K3s = k3s.Comparable(k3s.OfRole(g.K3s.Role, sp.K3s.ConfigOf(g.K3s)))
 	r.Updating = false
 	r.K3sFiles = k3s.Sums(sp.K3s.FilesOf(g.K3s))
 }
 
-// learn notes what the agent found out during a step.
-func (r *Guest) learn(a homelabv1.Action, l *agentv1.Learned, member bool, now time.Time) {
+// recordLearned notes what the agent found out during a step.
+func (r *Guest) recordLearned(a homelabv1.Action, l *agentv1.Learned, member bool, now time.Time) {
 	if len(l.GetMacs()) > 0 {
 		r.MACs = l.GetMacs()
 	}

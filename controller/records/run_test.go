@@ -15,7 +15,7 @@ import (
 
 var noon = time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC)
 
-func TestARecreatedGuestIsTheSameMachineInTheNextGeneration(t *testing.T) {
+func TestRecreatedGuestIsTheSameMachineInTheNextGeneration(t *testing.T) {
 	ready := Guest{
 		Name: "k3s-1", Host: "pve1", VMID: 201, UUID: "u-1", Generation: 2, MACs: []string{"BC:24:11:00:00:01"}, HostKeys: []string{"k"},
 		MachineID: "m", Addresses: []string{"10.0.0.11"}, Joined: true, Made: true, ReadyAt: noon, Failures: 1, Recreating: true,
@@ -77,7 +77,7 @@ func TestARecreatedGuestIsTheSameMachineInTheNextGeneration(t *testing.T) {
 			drawn: "", want: Guest{}, err: errdefs.ErrRefused,
 		},
 	} {
-		got, err := identify(c.rec, c.step, c.drawn, later)
+		got, err := withNewIdentity(c.rec, c.step, c.drawn, later)
 		if !errors.Is(err, c.err) {
 			t.Errorf("%s: error = %v, want %v", c.name, err, c.err)
 		}
@@ -87,9 +87,9 @@ func TestARecreatedGuestIsTheSameMachineInTheNextGeneration(t *testing.T) {
 	}
 }
 
-func TestANewGuestIsAnotherMachine(t *testing.T) {
+func TestNewGuestIsAnotherMachine(t *testing.T) {
 	gone := Guest{Name: "k3s-1", Generation: 4, Holder: Holder{VMID: 250, UUID: "h", Generation: 3}}
-	got, err := identify(gone, &homelabv1.Step{Host: "pve1", Vmid: 201, Generation: 1}, "new", noon)
+	got, err := withNewIdentity(gone, &homelabv1.Step{Host: "pve1", Vmid: 201, Generation: 1}, "new", noon)
 	if err != nil {
 		t.Fatalf("identify a forgotten guest: %v", err)
 	}
@@ -99,7 +99,7 @@ func TestANewGuestIsAnotherMachine(t *testing.T) {
 	}
 
 	old := Guest{Name: "k3s-1", Host: "pve2", VMID: 201, UUID: "u-1", Generation: 1, MACs: []string{"BC:24:11:00:00:01"}, MachineID: "m", Joined: true}
-	got, err = identify(old, &homelabv1.Step{Host: "pve1", Vmid: 201, Generation: 2}, "new", noon)
+	got, err = withNewIdentity(old, &homelabv1.Step{Host: "pve1", Vmid: 201, Generation: 2}, "new", noon)
 	if err != nil {
 		t.Fatalf("identify a guest from another host: %v", err)
 	}
@@ -162,7 +162,7 @@ func TestGuestRecordLearnsFromStepResults(t *testing.T) {
 		},
 	} {
 		got := c.before
-		got.learn(c.action, c.found, c.member, noon)
+		got.recordLearned(c.action, c.found, c.member, noon)
 		if !cmp.Equal(got, c.want) {
 			t.Errorf("%s: record (-want +got):\n%s", c.name, cmp.Diff(c.want, got))
 		}
@@ -170,7 +170,7 @@ func TestGuestRecordLearnsFromStepResults(t *testing.T) {
 }
 
 // What its own entry wants of an adopted VM counts as the Spec's only if the VM has it.
-func TestAnAdoptedVMHasWhatItsEntryWants(t *testing.T) {
+func TestAdoptedVMHasWhatItsEntryWants(t *testing.T) {
 	vm := func(cpus int32, tags ...string) *homelabv1.Hardware {
 		return &homelabv1.Hardware{Cpus: cpus, Tags: tags}
 	}
@@ -193,7 +193,7 @@ func TestAnAdoptedVMHasWhatItsEntryWants(t *testing.T) {
 	}
 }
 
-func TestAnInterfaceKeepsItsMAC(t *testing.T) {
+func TestInterfaceKeepsItsMAC(t *testing.T) {
 	g := &spec.Guest{NICs: []spec.NIC{{MAC: "stated"}, {}, {}}}
 	got := assignMACs(g, []string{"first", "second"}, func() string { return "new" })
 	if want := []string{"stated", "second", "new"}; !cmp.Equal(got, want) {

@@ -15,7 +15,7 @@ func WithVIPNames(sp *spec.Spec, guests map[string]Guest) *spec.Spec {
 	released := *sp
 	released.K3s = new(*sp.K3s)
 	released.K3s.UpstreamVIPNames = true
-	if gotVIP(&released, guests) {
+	if anyGuestHasVIPFile(&released, guests) {
 		return &released
 	}
 	return sp
@@ -23,10 +23,10 @@ func WithVIPNames(sp *spec.Spec, guests map[string]Guest) *spec.Spec {
 
 // IsVIPPending reports whether the Spec has a k3s.endpoint.vip that no server has got yet.
 func IsVIPPending(sp *spec.Spec, guests map[string]Guest) bool {
-	return sp.K3s != nil && sp.K3s.VIP.IsValid() && !gotVIP(WithVIPNames(sp, guests), guests)
+	return sp.K3s != nil && sp.K3s.VIP.IsValid() && !anyGuestHasVIPFile(WithVIPNames(sp, guests), guests)
 }
 
-func gotVIP(sp *spec.Spec, guests map[string]Guest) bool {
+func anyGuestHasVIPFile(sp *spec.Spec, guests map[string]Guest) bool {
 	sum := sp.K3s.VIPFile().Sum()
 	for name, g := range sp.Guests {
 		rec, recorded := guests[name]

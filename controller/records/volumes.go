@@ -54,8 +54,8 @@ type Period struct {
 	To   time.Time `json:"to"`
 }
 
-// keptPeriods limits the size of a record.
-const keptPeriods = 16
+// maxPeriods limits the size of a record.
+const maxPeriods = 16
 
 // MarkPresent records that the folder is on a disk. The start of the period counts only if the folder was not there before.
 func (v *Volume) MarkPresent(disk VolumeDisk, seen Period) {
@@ -65,7 +65,7 @@ func (v *Volume) MarkPresent(disk VolumeDisk, seen Period) {
 	case v.Folder == FolderPresent:
 		v.Extend(seen.To)
 	default:
-		v.Periods = slices.Concat(v.Periods[max(0, len(v.Periods)-keptPeriods):], []Period{seen})
+		v.Periods = slices.Concat(v.Periods[max(0, len(v.Periods)-maxPeriods):], []Period{seen})
 	}
 	v.Disk = disk
 	v.Folder = FolderPresent

@@ -17,7 +17,7 @@ func shopIs(r homelabv1.Recovery) []*homelabv1.WorkloadState {
 	return []*homelabv1.WorkloadState{{Workload: wt.Moved("shop", 2), Recovery: r, Reason: "why"}}
 }
 
-func TestASecondDrainKeepsTheFirstCountAndOutdatesAnEarlierLook(t *testing.T) {
+func TestSecondDrainKeepsFirstCountAndOutdatesEarlierProbe(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	first := Workloads{}.Add(shopMoved(2, "a"), now)
 	second := first.Add(shopMoved(1, "b"), now.Add(time.Second))
@@ -38,7 +38,7 @@ func TestASecondDrainKeepsTheFirstCountAndOutdatesAnEarlierLook(t *testing.T) {
 	}
 }
 
-func TestTheTimeOfAWorkloadRunsOnlyWhileItsNodeIsBack(t *testing.T) {
+func TestTimeOfAWorkloadRunsOnlyWhileItsNodeIsBack(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	all := Workloads{}.Add(shopMoved(2, "a"), now)
 	for i, look := range []struct {
@@ -62,7 +62,7 @@ func TestTheTimeOfAWorkloadRunsOnlyWhileItsNodeIsBack(t *testing.T) {
 	}
 }
 
-func TestAWorkloadThatAnEarlierReleaseExcusedIsProtectedAgain(t *testing.T) {
+func TestWorkloadThatAnEarlierReleaseExcusedIsProtectedAgain(t *testing.T) {
 	all := Workloads{{ID: workload.IDOf(wt.Moved("shop", 3)), ReadyBefore: 3, Overdue: "why", Excused: true}}
 	own, _ := all.Add(shopMoved(2, "a"), time.Time{}).Awaited("a")
 	if missing := all.Missing(); len(missing) > 0 {

@@ -104,7 +104,7 @@ func (pl *Planner) previewStages(ctx context.Context, req Request, w fleet.State
 	var reasons []*homelabv1.Note
 	for _, one := range append([]*homelabv1.Plan{p}, next.GetParts()...) {
 		if len(goal.Blockers(one)) > 0 && len(one.GetSteps()) == 0 {
-			reasons = append(reasons, refusals(one)...)
+			reasons = append(reasons, refusalNotes(one)...)
 		}
 	}
 
@@ -134,8 +134,8 @@ func dropRepeatedWarnings(p *homelabv1.Plan, earlier []*homelabv1.Plan) {
 	}
 }
 
-// refusals returns the notes of a plan that say what is not done.
-func refusals(p *homelabv1.Plan) []*homelabv1.Note {
+// refusalNotes returns the notes of a plan that say what is not done.
+func refusalNotes(p *homelabv1.Plan) []*homelabv1.Note {
 	left := goal.BlockedGuests(p)
 	return slices.DeleteFunc(slices.Clone(p.GetNotes()), func(n *homelabv1.Note) bool {
 		return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_UNCHANGED || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WARNING ||

@@ -41,14 +41,14 @@ func (r *resolver) chooseAddresses() {
 		nic int
 	}
 	var open []wish
-	taken := r.statedAddresses()
+	taken := r.explicitAddresses()
 	for _, g := range r.guests {
 		for i, nic := range g.NICs {
 			if g.open.StatesIP(i) {
 				continue
 			}
 			_, ranged := r.open.Ranges[nic.Network]
-			kept := r.keptAddress(g, i, taken)
+			kept := r.reserveCurrentAddress(g, i, taken)
 			if !ranged && (kept == "" || kept == dhcp) {
 				continue
 			}
@@ -86,9 +86,9 @@ func (r *resolver) chooseAddresses() {
 	}
 }
 
-// keptAddress returns the address that an interface has, or dhcp, and takes it. It returns "" if it has none in its
+// reserveCurrentAddress returns the address that an interface has, or dhcp, and takes it. It returns "" if it has none in its
 // network's subnet. taken says which guest has an address.
-func (r *resolver) keptAddress(g *guest, nic int, taken map[netip.Addr]string) string {
+func (r *resolver) reserveCurrentAddress(g *guest, nic int, taken map[netip.Addr]string) string {
 	var address netip.Prefix
 	byDHCP := false
 	if last := g.earlier.guest; last != nil {
@@ -121,7 +121,7 @@ func (r *resolver) keptAddress(g *guest, nic int, taken map[netip.Addr]string) s
 	case !subnet.Contains(address.Addr()), leftTheRange:
 		return ""
 	case other != "" && g.earlier.exists():
-		r.ask(fmt.Sprintf("%s has the address %s, which the Spec gives to %s\n  give one of them another address", g.Name, address.Addr(), other), "")
+		r.addQuestion(fmt.Sprintf("%s has the address %s, which the Spec gives to %s\n  give one of them another address", g.Name, address.Addr(), other), "")
 	case other != "":
 		return ""
 	}
@@ -155,8 +155,8 @@ func sameInterface(nics []spec.NIC, i int, earlier []spec.NIC) int {
 	return -1
 }
 
-// statedAddresses returns the addresses that the Spec gives to something, with their owners.
-func (r *resolver) statedAddresses() map[netip.Addr]string {
+// explicitAddresses returns the addresses that the Spec gives to something, with their owners.
+func (r *resolver) explicitAddresses() map[netip.Addr]string {
 	taken := make(map[netip.Addr]string, len(r.guests)+len(r.hosts))
 	for _, g := range r.guests {
 		for _, nic := range g.NICs {
@@ -198,7 +198,7 @@ func (r *resolver) addKnownAddresses(taken map[netip.Addr]string) {
 	}
 
 	for _, n := range r.networks {
-		add(texts(n.DNS)...)
+		add(addressStrings(n.DNS)...)
 	}
 	inventory.EachAddress(r.Hosts, func(a netip.Addr, _ inventory.Machine) { taken[a] = "a known machine" })
 	for _, h := range r.Hosts {
@@ -222,8 +222,8 @@ func (r *resolver) addKnownAddresses(taken map[netip.Addr]string) {
 	}
 }
 
-// take returns the next address at which no machine is known or answers, or the zero address.
-func (p *pool) take(taken map[netip.Addr]string, inUse map[netip.Addr]bool) netip.Addr {
+// nextFreeAddress returns the next address at which no machine is known or answers, or the zero address.
+func (p *pool) nextFreeAddress(taken map[netip.Addr]string, inUse map[netip.Addr]bool) netip.Addr {
 	for ; p.next.IsValid(); p.next = p.addresses.After(p.next) {
 		switch a := p.next; {
 		case taken[a] != "" || p.promised.Contains(a) || !spec.Usable(p.network.Subnet, a):
@@ -247,7 +247,7 @@ func (r *resolver) giveAddress(g *guest, nic int, p *pool, taken map[netip.Addr]
 
 	switch {
 	case h.Obs == nil:
-		r.leaveOut(g, blocker.Skipped("no address is assigned yet, because the host must first check that the address is free\n"+h.away.Text))
+		r.leaveOut(g, blocker.Skipped("no address is assigned yet, because the host must first check that the address is free\n"+h.whyUnavailable.Text))
 		return
 	case !h.Obs.GetReportsNetworks():
 		r.leaveOut(g, assess.OldAgent(h.Name, "to check that an address is free").With(byHand()))
@@ -256,18 +256,18 @@ func (r *resolver) giveAddress(g *guest, nic int, p *pool, taken map[netip.Addr]
 		r.leaveOut(g, blocker.Skipped(fmt.Sprintf("%s cannot check that an address is free: %s", h.Name, r.Unprobed[h.Name])).With(remediation.Plan.To("to try again"), byHand()))
 		return
 	case len(g.NICs) == 1 && g.K3s != nil && !p.network.Gateway.IsValid():
-		r.ask(fmt.Sprintf("k3s needs a default route, and no host has a gateway in network %s", name), p.network.Subnet.Addr().Next().String(), "networks", name, "gateway")
+		r.addQuestion(fmt.Sprintf("k3s needs a default route, and no host has a gateway in network %s", name), p.network.Subnet.Addr().Next().String(), "networks", name, "gateway")
 	}
 
 	answering := len(p.answering)
-	a := p.take(taken, r.InUse)
+	a := p.nextFreeAddress(taken, r.InUse)
 	if !a.IsValid() {
 		key := "networks." + name + ".range"
 		why := fmt.Sprintf("no address of %s is free", p.addresses)
 		if len(p.answering) > 0 {
 			why += "; other machines are using " + blocker.JoinFirst(p.answering, 5)
 		}
-		r.leaveOut(g, blocker.Refused(why).With(remediation.Edit(key, "", "widen "+key+" in "+r.at(key)).Then(remediation.Plan)))
+		r.leaveOut(g, blocker.Refused(why).With(remediation.Edit(key, "", "widen "+key+" in "+r.keyPosition(key)).Then(remediation.Plan)))
 		return
 	}
 
@@ -283,7 +283,7 @@ func (r *resolver) giveAddress(g *guest, nic int, p *pool, taken map[netip.Addr]
 		why = "another machine is using " + blocker.JoinFirst(skipped, 3)
 	}
 	g.choice.IPs[nic] = netip.PrefixFrom(a, p.network.Subnet.Bits()).String()
-	g.chose("networks["+strconv.Itoa(nic)+"].ip", a.String(), why)
+	g.recordChoice("networks["+strconv.Itoa(nic)+"].ip", a.String(), why)
 }
 
 // addProbes asks for the addresses of a pool that were given out unchecked. The spare ones double with each round.
@@ -291,7 +291,7 @@ func (r *resolver) addProbes(p *pool, taken map[netip.Addr]string) {
 	for i, host := range slices.Sorted(maps.Keys(p.probes)) {
 		probe := p.probes[host]
 		for spare := max(spareProbes, min(len(r.InUse), 1000)); i == 0 && spare > 0; spare-- {
-			if a := p.take(taken, r.InUse); a.IsValid() {
+			if a := p.nextFreeAddress(taken, r.InUse); a.IsValid() {
 				probe.Addresses = append(probe.Addresses, a)
 			}
 		}

@@ -68,7 +68,7 @@ func TestAfterAnOlderBackupThePresentSpecHasNothingToDo(t *testing.T) {
 			restore()
 			sp, r := f.mustResolve(present)
 			if plan.SpecDigest(sp) != want {
-				t.Fatalf("new choices = %v, want the same Spec as before the restore\n%s", r.New, said(r))
+				t.Fatalf("new choices = %v, want the same Spec as before the restore\n%s", r.New, questionsAndNotes(r))
 			}
 			f.Spec = sp
 			if p := f.Plan(); len(p.GetSteps()) > 0 {
@@ -119,7 +119,7 @@ func TestAfterAnOlderBackupALowerCountKeepsADataDiskThatItLacks(t *testing.T) {
 	}
 }
 
-func TestADiskThatAPersonAttachedIsNoDataDisk(t *testing.T) {
+func TestDiskThatAPersonAttachedIsNoDataDisk(t *testing.T) {
 	for _, c := range []struct {
 		restored   bool
 		disk, want string // no slot is a question
@@ -136,7 +136,7 @@ func TestADiskThatAPersonAttachedIsNoDataDisk(t *testing.T) {
 			f.backUp()()
 		}
 		if sp, r := f.resolve(head + "guests:\n  db: {dataDisks: [" + c.disk + "]}\n"); slotsOf(sp, "db") != c.want {
-			t.Errorf("%+v: slots = %q, want %q\n%s", c, slotsOf(sp, "db"), c.want, said(r))
+			t.Errorf("%+v: slots = %q, want %q\n%s", c, slotsOf(sp, "db"), c.want, questionsAndNotes(r))
 		}
 	}
 }

@@ -20,7 +20,7 @@ func TestBenchResolve(t *testing.T) {
 	f := largeFleet(t, 4997)
 	short := f.parse(largeSpec(9997, ""))
 	in := f.input(short)
-	f.answer(in) // fills in.InUse
+	f.resolveUntilDone(in) // fills in.InUse
 	want := f.Desired()
 	seen := f.Observed()
 	now := f.Now

@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/internal/pve/space"
 )
 
-// take takes from the account what a guest will need on its host: to be created, moved, started or enlarged.
-func (r *resolver) take(h *host, g *guest) {
+// reserveCapacity takes from the account what a guest will need on its host: to be created, moved, started or enlarged.
+func (r *resolver) reserveCapacity(h *host, g *guest) {
 	if awaitsAdoption := g.earlier.vm == nil && g.earlier.vmHost == h.Name; awaitsAdoption {
 		return
 	}
@@ -77,7 +77,7 @@ func (r *resolver) addDisks(need capacity.StorageBytes, h *host, g *guest) (isNe
 // newVM describes a guest's new VM on a host. The first guest of an image there counts as imported, which needs no less
 // room than the clone that it may become.
 func (r *resolver) newVM(h *host, g *guest) capacity.NewVM {
-	vm := capacity.NewVM{Storage: h.Want.Storages[disksKey.name], Size: g.Disk, Image: r.file(g.Image).FileOn(h.Host), CD: r.file(g.CDROM).FileOn(h.Host)}
+	vm := capacity.NewVM{Storage: h.Want.Storages[disksKey.name], Size: g.Disk, Image: r.imageChoice(g.Image).FileOn(h.Host), CD: r.imageChoice(g.CDROM).FileOn(h.Host)}
 	vm.Clone = assess.CloneKindOn(h.Storages[vm.Storage], g.Guest, h.images[g.Image] > 0)
 	vm.HasTemplate = vm.Image.VirtualBytes > 0 && slices.ContainsFunc(r.fleet.Ours[mark.TemplateName(vm.Image.SHA256)], func(p inventory.Place) bool {
 		disks := p.VM.GetDisks()
@@ -86,8 +86,8 @@ func (r *resolver) newVM(h *host, g *guest) capacity.NewVM {
 	return vm
 }
 
-// file returns an image with what the records know of its file, or nil if there is no such image.
-func (r *resolver) file(name string) *assess.ImageChoice {
+// imageChoice returns an image with what the records know of its file, or nil if there is no such image.
+func (r *resolver) imageChoice(name string) *assess.ImageChoice {
 	c, known := r.files[name]
 	if !known {
 		if image := r.image(name); image != nil {

@@ -43,7 +43,7 @@ func (r *resolver) keepDNS(n *spec.Network) {
 func (r *resolver) setDNS(n *spec.Network, servers []netip.Addr) {
 	n.DNS = servers
 	c := r.result.Choices.Networks[n.Name]
-	c.DNS = texts(servers)
+	c.DNS = addressStrings(servers)
 	r.result.Choices.Networks[n.Name] = c
 }
 
@@ -51,7 +51,7 @@ func (r *resolver) setDNS(n *spec.Network, servers []netip.Addr) {
 // from another host in its network, or else its gateway.
 func (r *resolver) ensureDNS() {
 	for _, g := range r.guests {
-		if g.lives() || g.waits.Blocks() {
+		if g.mayHaveVM() || g.waits.Blocks() {
 			continue
 		}
 		n := r.networks[g.NICs[0].Network]
@@ -68,7 +68,7 @@ func (r *resolver) ensureDNS() {
 		if len(servers) == 0 {
 			servers = resolversOf(g.host, n)
 		}
-		if len(except(servers, own)) == 0 {
+		if len(withoutAddresses(servers, own)) == 0 {
 			r.addDNS(g, n, servers)
 		}
 	}
@@ -84,47 +84,47 @@ func (r *resolver) addDNS(g *guest, n *spec.Network, has []netip.Addr) {
 	key := "networks." + n.Name + ".dns"
 	more, from := r.otherResolvers(n, g.fixedAddresses())
 	if stated := r.Spec.Networks[n.Name]; len(more) == 0 || (stated != nil && len(stated.DNS) > 0) {
-		r.note(g.Name, blocker.Warning(lack).With(remediation.Edit(key, "", "add a DNS server to "+key)))
+		r.addNote(g.Name, blocker.Warning(lack).With(remediation.Edit(key, "", "add a DNS server to "+key)))
 		return
 	}
 
 	servers := slices.Concat(has, more)
 	if r.hasGuests(n) {
-		r.ask(lack, "["+strings.Join(texts(servers), ", ")+"]", "networks", n.Name, "dns")
+		r.addQuestion(lack, "["+strings.Join(addressStrings(servers), ", ")+"]", "networks", n.Name, "dns")
 		return
 	}
 
 	reason := "as on " + from
 	if from == "" {
 		reason = "using the gateway"
-		r.note(g.Name, blocker.Warning(lack+"\nso the gateway "+n.Gateway.String()+" is used").With(remediation.Edit(key, "", "for another server, set "+key)))
+		r.addNote(g.Name, blocker.Warning(lack+"\nso the gateway "+n.Gateway.String()+" is used").With(remediation.Edit(key, "", "for another server, set "+key)))
 	}
 
 	r.setDNS(n, servers)
 	r.result.New = slices.DeleteFunc(r.result.New, func(c *homelabv1.Choice) bool { return c.GetName() == n.Name && c.GetKey() == "dns" })
-	r.result.New = append(r.result.New, choice("networks", n.Name, "dns", strings.Join(texts(servers), " "), reason))
+	r.result.New = append(r.result.New, newChoice("networks", n.Name, "dns", strings.Join(addressStrings(servers), " "), reason))
 }
 
 // otherResolvers returns the DNS servers of a host in the network, with its name, or else the gateway. It leaves out own.
 func (r *resolver) otherResolvers(n *spec.Network, own []netip.Addr) (servers []netip.Addr, from string) {
 	for _, h := range r.hosts {
-		servers = except(resolversOf(h, n), own)
+		servers = withoutAddresses(resolversOf(h, n), own)
 		if len(servers) > 0 && len(r.attachments(h, n)) > 0 {
 			return servers, h.Name
 		}
 	}
-	return except([]netip.Addr{n.Gateway}, own), ""
+	return withoutAddresses([]netip.Addr{n.Gateway}, own), ""
 }
 
 // hasGuests reports whether a change of a network may reach a VM.
 func (r *resolver) hasGuests(n *spec.Network) bool {
 	return slices.ContainsFunc(r.guests, func(g *guest) bool {
-		return g.lives() && slices.ContainsFunc(g.NICs, func(nic spec.NIC) bool { return nic.Network == n.Name })
+		return g.mayHaveVM() && slices.ContainsFunc(g.NICs, func(nic spec.NIC) bool { return nic.Network == n.Name })
 	})
 }
 
-// lives reports whether a guest has a VM, may have one, or may get its old one back.
-func (g *guest) lives() bool {
+// mayHaveVM reports whether a guest has a VM, may have one, or may get its old one back.
+func (g *guest) mayHaveVM() bool {
 	return (g.earlier.exists() && !g.earlier.ended) || g.earlier.vmHost != ""
 }
 
@@ -143,6 +143,6 @@ func (g *guest) fixedAddresses() (all []netip.Addr) {
 	return all
 }
 
-func except(all, unwanted []netip.Addr) []netip.Addr {
+func withoutAddresses(all, unwanted []netip.Addr) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(all), func(a netip.Addr) bool { return slices.Contains(unwanted, a) })
 }

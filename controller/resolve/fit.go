@@ -15,17 +15,17 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// takes reports whether a host takes a guest now.
-func (r *resolver) takes(h *host, g *guest) bool {
-	if h.away.Blocks() || !g.mayGoTo(h) {
+// acceptsGuest reports whether a host takes a guest now.
+func (r *resolver) acceptsGuest(h *host, g *guest) bool {
+	if h.whyUnavailable.Blocks() || !g.mayGoTo(h) {
 		return false
 	}
-	return g.Memory.Bytes <= r.account.Free(h.Host, r.memoryOn(h, g)) && len(r.lacks(h, g)) == 0
+	return g.Memory.Bytes <= r.account.Free(h.Host, r.memoryOn(h, g)) && len(r.unmetNeeds(h, g)) == 0
 }
 
-// lacks lists what a host that answers lacks for a guest. A key with several candidates is no lack, because a person is
+// unmetNeeds lists what a host that answers lacks for a guest. A key with several candidates is no lack, because a person is
 // asked for it. Ballooning does not count: it makes room only for a guest that names its host.
-func (r *resolver) lacks(h *host, g *guest) []string {
+func (r *resolver) unmetNeeds(h *host, g *guest) []string {
 	var all []string
 	m := r.memoryOn(h, g)
 	need := m.Needs
@@ -35,7 +35,7 @@ func (r *resolver) lacks(h *host, g *guest) []string {
 		all = append(all, fmt.Sprintf("%s of memory needed, %s free (%s)", human.Size(need), human.SizeBelow(max(free, 0), need), r.account.MemoryText(h.Host, m)))
 	}
 
-	if image := r.file(g.Image); image != nil {
+	if image := r.imageChoice(g.Image); image != nil {
 		if why := assess.WhyHostTooOld(h.Obs, image.Entry); why != "" {
 			all = append(all, why)
 		}

@@ -101,8 +101,8 @@ func (f *fleet) input(short *spec.Spec) resolve.Input {
 	}
 }
 
-// answer resolves until nothing is needed.
-func (f *fleet) answer(in resolve.Input) resolve.Result {
+// resolveUntilDone resolves until nothing is needed.
+func (f *fleet) resolveUntilDone(in resolve.Input) resolve.Result {
 	for {
 		r := resolve.Resolve(in)
 		if r.Questions.String() != "" || (r.Needs.Channel == "" && len(r.Needs.Probes) == 0 && !r.Needs.Inside) {
@@ -124,7 +124,7 @@ func (f *fleet) answer(in resolve.Input) resolve.Result {
 func (f *fleet) resolve(text string) (*spec.Spec, resolve.Result) {
 	f.t.Helper()
 	short := f.parse(text)
-	r := f.answer(f.input(short))
+	r := f.resolveUntilDone(f.input(short))
 	if r.Questions.String() != "" {
 		return nil, r
 	}
@@ -185,7 +185,7 @@ func (f *fleet) apply(text string) resolve.Result {
 func wantSettled(t *testing.T, r resolve.Result) {
 	t.Helper()
 	if !r.Settled() {
-		t.Errorf("want a settled result, got the new choices %v\n%s", r.New, said(r))
+		t.Errorf("want a settled result, got the new choices %v\n%s", r.New, questionsAndNotes(r))
 	}
 }
 
@@ -194,8 +194,8 @@ func (f *fleet) loseRecords() {
 	f.Memory = map[string]records.Guest{}
 }
 
-// places lists the guests of a Spec with their hosts and the ends of their addresses.
-func places(sp *spec.Spec) string {
+// describePlacement lists the guests of a Spec with their hosts and the ends of their addresses.
+func describePlacement(sp *spec.Spec) string {
 	var all []string
 	for _, name := range sp.GuestNames() {
 		all = append(all, name+":"+placeOf(sp.Guests[name]))
@@ -210,8 +210,8 @@ func placeOf(g *spec.Guest) string {
 	return g.Host + ".dhcp"
 }
 
-// said returns the questions and the notes. A note is marked if its text has a command that its ways out lack.
-func said(r resolve.Result) string {
+// questionsAndNotes returns the questions and the notes. A note is marked if its text has a command that its ways out lack.
+func questionsAndNotes(r resolve.Result) string {
 	lines := []string{r.Questions.String()}
 	for _, n := range r.Notes {
 		lines = append(lines, fmt.Sprintf("%s %s: %s", strings.TrimPrefix(n.GetKind().String(), "NOTE_KIND_"), n.GetGuest(), n.GetText()))

@@ -65,13 +65,13 @@ type record struct {
 // exists reports whether the guest has or may have a VM. Such a guest is never left out, because it would count as dropped.
 func (e earlier) exists() bool { return e.vm != nil || e.record.UUID != "" }
 
-func (g *guest) chose(key, value, reason string) {
-	g.chosen = append(g.chosen, choice("guests", g.Name, key, value, reason))
+func (g *guest) recordChoice(key, value, reason string) {
+	g.chosen = append(g.chosen, newChoice("guests", g.Name, key, value, reason))
 }
 
 // findGuests orders the guests, and finds what each has.
 func (r *resolver) findGuests() {
-	r.findKeptDisks()
+	r.findRetainedDisks()
 	for _, stated := range inOrder(r.Spec.Guests) {
 		g := &guest{Guest: stated.Guest, open: r.open.Guests[stated.Name], entry: stated.entry, number: stated.number}
 		g.Image = stated.Image
@@ -105,37 +105,37 @@ func (r *resolver) ownOrRenamed(g *guest) earlier {
 	return own
 }
 
-// ranked is a guest of the Spec with what decides its turn.
-type ranked struct {
+// rankedGuest is a guest of the Spec with what decides its turn.
+type rankedGuest struct {
 	*spec.Guest
 	entry        string
 	rank, number int
 }
 
 // inOrder returns the servers first, and then the guests in the natural order of their names.
-func inOrder(guests map[string]*spec.Guest) []ranked {
-	all := make([]ranked, 0, len(guests))
+func inOrder(guests map[string]*spec.Guest) []rankedGuest {
+	all := make([]rankedGuest, 0, len(guests))
 	for name, g := range guests {
-		one := ranked{Guest: g, rank: 1}
+		one := rankedGuest{Guest: g, rank: 1}
 		one.entry, one.number, _ = spec.Numbered(name)
 		if g.IsServer() {
 			one.rank = 0
 		}
 		all = append(all, one)
 	}
-	slices.SortFunc(all, func(a, b ranked) int {
+	slices.SortFunc(all, func(a, b rankedGuest) int {
 		return cmp.Or(a.rank-b.rank, strings.Compare(a.entry, b.entry), a.number-b.number)
 	})
 	return all
 }
 
-// findKeptDisks notes where the newest old system disk of each guest is. An undo needs the guest on that host.
-func (r *resolver) findKeptDisks() {
-	r.keptOn = map[string]string{}
+// findRetainedDisks notes where the newest old system disk of each guest is. An undo needs the guest on that host.
+func (r *resolver) findRetainedDisks() {
+	r.retainedDiskHost = map[string]string{}
 	newest := map[string]string{}
 	for name, places := range r.fleet.Ours {
 		if k, ok := mark.KeptOf(name); ok && name > newest[k.Guest] { // the name has the end of its time
-			r.keptOn[k.Guest] = places[0].Host
+			r.retainedDiskHost[k.Guest] = places[0].Host
 			newest[k.Guest] = name
 		}
 	}
@@ -153,11 +153,11 @@ func (r *resolver) askAboutUnseenVMs() {
 		switch {
 		case e.guest != nil, !g.needsEarlier():
 		case e.vm == nil && elsewhere >= 0:
-			r.ask(fmt.Sprintf(unseen+"  start the host agent; if the Spec has a hosts section, add the host there", g.Name, r.fleet.Ours[g.Name][elsewhere].Host), "")
+			r.addQuestion(fmt.Sprintf(unseen+"  start the host agent; if the Spec has a hosts section, add the host there", g.Name, r.fleet.Ours[g.Name][elsewhere].Host), "")
 		case e.exists() && e.hardware == nil:
 			host := cmp.Or(e.vmHost, e.record.Host)
-			remove := r.advise(remediation.RemoveHost.To("if the host is permanently gone", host, "--no-ssh"))
-			r.ask(fmt.Sprintf(unseen+"  power on the host, or upgrade its host agent; ", g.Name, host)+remove, "")
+			remove := r.adviseFix(remediation.RemoveHost.To("if the host is permanently gone", host, "--no-ssh"))
+			r.addQuestion(fmt.Sprintf(unseen+"  power on the host, or upgrade its host agent; ", g.Name, host)+remove, "")
 		case e.vm != nil:
 			lost = lost || e.record.UUID == ""
 		case e.host == "" && g.Host == "":
@@ -166,7 +166,7 @@ func (r *resolver) askAboutUnseenVMs() {
 	}
 
 	if lost && len(r.Last.Guests) == 0 && r.open.AllHosts && len(missing) > 0 { // the records also named the hosts that are off
-		r.ask(fmt.Sprintf("the controller's records are lost, and no host reports a VM of %s\n  power on all hosts; if there are no other hosts, list the hosts as shown below for one apply",
+		r.addQuestion(fmt.Sprintf("the controller's records are lost, and no host reports a VM of %s\n  power on all hosts; if there are no other hosts, list the hosts as shown below for one apply",
 			blocker.JoinFirst(missing, 5)), "", "hosts")
 	}
 }
@@ -209,7 +209,7 @@ func (r *resolver) earlierOf(g *guest, name string) earlier {
 	e.stale = e.vm != nil && (rec.Stale || rec.UUID != e.vm.GetUuid() || rec.Generation < vm.Owner.Generation)
 	if e.guest != nil {
 		e.host = e.guest.Host
-		e.guest = e.realised(r.Written.Guests[name], r.Written.Open)
+		e.guest = e.withVMValues(r.Written.Guests[name], r.Written.Open)
 	}
 
 	at := e.vmHost
@@ -221,8 +221,8 @@ func (r *resolver) earlierOf(g *guest, name string) earlier {
 		e.host = at
 	}
 	e.host = cmp.Or(e.host, e.vmHost, placeholder.Host, e.record.Host)
-	if e.host == "" && !g.IsServer() && r.hostsBy[r.keptOn[name]] != nil { // servers must be spread first
-		e.host = r.keptOn[name]
+	if e.host == "" && !g.IsServer() && r.hostsBy[r.retainedDiskHost[name]] != nil { // servers must be spread first
+		e.host = r.retainedDiskHost[name]
 	}
 
 	h := r.hostsBy[e.record.Host]
@@ -231,7 +231,7 @@ func (r *resolver) earlierOf(g *guest, name string) earlier {
 		e.record.UUID = ""
 	}
 	e.gone = absent || (e.vm == nil && e.record.Deleted)
-	e.ended = absent && e.record.Deleted && r.keptOn[name] == ""
+	e.ended = absent && e.record.Deleted && r.retainedDiskHost[name] == ""
 	return e
 }
 
@@ -239,10 +239,10 @@ func (g *guest) mayStayOn(host string) bool {
 	return len(g.open.Hosts) == 0 || slices.Contains(g.open.Hosts, host)
 }
 
-// realised returns the guest of the last Spec with the values of its VM where that Spec stated them. A stated value may have
+// withVMValues returns the guest of the last Spec with the values of its VM where that Spec stated them. A stated value may have
 // been refused or postponed, and must not become a choice when its key is removed. If that Spec is stale, the VM has all sizes.
 // open is that of the last Spec.
-func (e earlier) realised(written *spec.Guest, open *spec.Open) *spec.Guest {
+func (e earlier) withVMValues(written *spec.Guest, open *spec.Open) *spec.Guest {
 	hw := e.hardware
 	if written == nil || !e.exists() || hw.GetSystemDisk() == nil || e.vm.GetHalfBuilt() {
 		return e.guest
@@ -286,8 +286,8 @@ func (g *guest) needsEarlier() bool {
 	return g.Host == "" || sizeOpen || addressOpen || slices.ContainsFunc(g.DataDisks, func(d spec.DataDisk) bool { return d.Slot == "" })
 }
 
-// askAboutLeftServers asks if all servers of the cluster leave the Spec while new ones come. Those could not join it.
-func (r *resolver) askAboutLeftServers() {
+// askAboutRemovedServers asks if all servers of the cluster leave the Spec while new ones come. Those could not join it.
+func (r *resolver) askAboutRemovedServers() {
 	stays := slices.ContainsFunc(r.guests, func(g *guest) bool { return g.IsServer() && g.earlier.exists() })
 	placesServer := len(r.guests) > 0 && r.guests[0].IsServer() && r.guests[0].Host == ""
 	if stays || !placesServer || r.Spec.K3s.Existing != nil {
@@ -309,7 +309,7 @@ func (r *resolver) askAboutLeftServers() {
 		if entry, _, ok := spec.Numbered(was); ok && g.entryKey(r) != g.Name {
 			was = entry
 		}
-		r.ask(fmt.Sprintf("all servers of the cluster were removed from the Spec (%s), and %s would be new\n  to replace them, keep them until the new servers have joined; if you only renamed them:",
+		r.addQuestion(fmt.Sprintf("all servers of the cluster were removed from the Spec (%s), and %s would be new\n  to replace them, keep them until the new servers have joined; if you only renamed them:",
 			blocker.JoinFirst(left, 5), g.Name), was, "guests", g.entryKey(r), "was")
 	}
 }
@@ -348,6 +348,6 @@ func (r *resolver) postponeAgents() {
 func (r *resolver) leaveOut(g *guest, why blocker.Reason) {
 	g.waits = why
 	if g.earlier.exists() {
-		r.ask(g.Name+": "+why.Text, "")
+		r.addQuestion(g.Name+": "+why.Text, "")
 	}
 }

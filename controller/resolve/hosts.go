@@ -19,9 +19,9 @@ import (
 // host is a host of the complete Spec. Want has its stated and its chosen keys.
 type host struct {
 	*inventory.Host
-	removed bool
-	listed  bool           // new guests may go to it
-	away    blocker.Reason // why it takes no guest now, although it may later
+	removed        bool
+	listed         bool           // new guests may go to it
+	whyUnavailable blocker.Reason // why it takes no guest now, although it may later
 	// gaps are the bridges and storages that could not be chosen.
 	gaps   map[hostKey]gap
 	choice spec.HostChoice
@@ -36,10 +36,10 @@ type hostKey struct{ section, name string }
 // and ways says what helps.
 type gap struct {
 	fact, example string
-	ways          []remediation.Way
+	fixes         []remediation.Way
 }
 
-func noCandidate(fact string, ways ...remediation.Way) gap { return gap{fact: fact, ways: ways} }
+func noCandidate(fact string, ways ...remediation.Way) gap { return gap{fact: fact, fixes: ways} }
 
 // findHosts finds the hosts of the complete Spec: those that it names, or else the fleet's. A host also stays while a guest
 // is placed on it, or has its VM there.
@@ -61,8 +61,8 @@ func (r *resolver) findHosts() {
 		if stated := r.Spec.Hosts[name]; stated != nil {
 			h = *stated
 		}
-		h.Bridges = clone(h.Bridges)
-		h.Storages = clone(h.Storages)
+		h.Bridges = cloneMap(h.Bridges)
+		h.Storages = cloneMap(h.Storages)
 		wants[name] = &h
 	}
 
@@ -94,7 +94,7 @@ func (r *resolver) findHosts() {
 		if h.removed {
 			h.Host = &inventory.Host{Name: name, Want: wants[name]}
 		}
-		h.away = r.checkAvailable(h)
+		h.whyUnavailable = r.checkAvailable(h)
 		h.choice = spec.HostChoice{Bridges: map[string]string{}, Storages: map[string]string{}}
 		r.hosts = append(r.hosts, h)
 		r.hostsBy[name] = h
@@ -131,7 +131,7 @@ func (r *resolver) unlistedWithGuests() (hosts []string) {
 	return hosts
 }
 
-func clone(m map[string]string) map[string]string {
+func cloneMap(m map[string]string) map[string]string {
 	out := map[string]string{}
 	maps.Copy(out, m)
 	return out
@@ -158,7 +158,7 @@ func (r *resolver) checkAvailable(h *host) blocker.Reason {
 
 // awaitStorages counts a host as away while a storage that its guests need may still come up after its boot.
 func (h *host) awaitStorages() {
-	if h.away.Blocks() || !h.JustBooted() {
+	if h.whyUnavailable.Blocks() || !h.JustBooted() {
 		return
 	}
 	disks := h.Want.Storages[disksKey.name]
@@ -167,23 +167,23 @@ func (h *host) awaitStorages() {
 	for _, s := range h.Obs.GetStorages() {
 		candidate := noneForDisks && slices.Contains(s.GetContent(), "images") && s.GetAssignment() != homelabv1.Assignment_ASSIGNMENT_NONE
 		if !fact.IsYes(s.GetActive()) && (candidate || slices.Contains(needed, s.GetName())) {
-			h.away = blocker.Skipped(h.Name + " has just booted, and its storage " + s.GetName() + " is not active yet")
+			h.whyUnavailable = blocker.Skipped(h.Name + " has just booted, and its storage " + s.GetName() + " is not active yet")
 			return
 		}
 	}
 }
 
-// values returns the host's values of a section, and those of them that are chosen.
-func (h *host) values(section string) (all, chosen map[string]string) {
+// sectionValues returns the host's values of a section, and those of them that are chosen.
+func (h *host) sectionValues(section string) (all, chosen map[string]string) {
 	if section == "bridges" {
 		return h.Want.Bridges, h.choice.Bridges
 	}
 	return h.Want.Storages, h.choice.Storages
 }
 
-// keep gives an open key the value that it had. It reports whether the key has a value.
-func (h *host) keep(key hostKey, earlier string) bool {
-	all, chosen := h.values(key.section)
+// keepEarlierValue gives an open key the value that it had. It reports whether the key has a value.
+func (h *host) keepEarlierValue(key hostKey, earlier string) bool {
+	all, chosen := h.sectionValues(key.section)
 	if all[key.name] == "" && earlier != "" {
 		all[key.name] = earlier
 		chosen[key.name] = earlier
@@ -191,16 +191,16 @@ func (h *host) keep(key hostKey, earlier string) bool {
 	return all[key.name] != ""
 }
 
-// choose gives an open key its only candidate. what describes a candidate, and none says why there is none.
-func (h *host) choose(key hostKey, candidates []string, what string, none gap) {
+// chooseOnlyCandidate gives an open key its only candidate. what describes a candidate, and none says why there is none.
+func (h *host) chooseOnlyCandidate(key hostKey, candidates []string, what string, none gap) {
 	slices.Sort(candidates)
 	candidates = slices.Compact(candidates)
 	switch len(candidates) {
 	case 0:
 		h.gaps[key] = none
 	case 1:
-		h.keep(key, candidates[0])
-		h.chosen = append(h.chosen, choice("hosts", h.Name, key.section+"."+key.name, candidates[0], ""))
+		h.keepEarlierValue(key, candidates[0])
+		h.chosen = append(h.chosen, newChoice("hosts", h.Name, key.section+"."+key.name, candidates[0], ""))
 	default:
 		h.gaps[key] = gap{fact: fmt.Sprintf("%s has %d %s: %s", h.Name, len(candidates), what, strings.Join(candidates, ", ")), example: candidates[0]}
 	}

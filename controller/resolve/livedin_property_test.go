@@ -15,9 +15,9 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// livedIn returns up to so many unequal hosts with containers, and with any kind of storage.
-func livedIn(t *rapid.T, most int) *fleet {
-	f := installed(t, rapid.SliceOfN(rapid.SampledFrom([]int64{16, 8, 32, 12, 64}), 1, most).Draw(t, "memory")...)
+// newUnequalFleet returns up to so many unequal hosts with containers, and with any kind of storage.
+func newUnequalFleet(t *rapid.T, most int) *fleet {
+	f := newFreshFleet(t, rapid.SliceOfN(rapid.SampledFrom([]int64{16, 8, 32, 12, 64}), 1, most).Draw(t, "memory")...)
 	size := rapid.Int64Range(20, 400)
 	san := storage("san", "lvm", thick, size.Draw(t, "san")*gib)
 	san.Shared = true
@@ -44,8 +44,8 @@ func livedIn(t *rapid.T, most int) *fleet {
 	return f
 }
 
-// entry returns the line of a count with random sizes.
-func entry(t *rapid.T, name string, most int) string {
+// randomCountEntry returns the line of a count with random sizes.
+func randomCountEntry(t *rapid.T, name string, most int) string {
 	extra := rapid.SampledFrom([]string{"", ", dataDisks: [{size: 30G}]", ", clone: full", ", state: stopped, onboot: false", ", onboot: false"}).Draw(t, "extra")
 	if name == "server" {
 		extra = ", k3s: {role: server}"
@@ -65,10 +65,10 @@ func (f *fleet) refusals(text string) (refused []string, unplaced int) {
 	return refused, len(r.Notes)
 }
 
-func TestThePlannerAcceptsWhateverIsChosen(t *testing.T) {
+func TestPlannerAcceptsWhateverIsChosen(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		f := livedIn(t, 5)
-		text := head + lan + "guests:\n" + entry(t, "server", 3) + entry(t, "app", 4)
+		f := newUnequalFleet(t, 5)
+		text := head + lan + "guests:\n" + randomCountEntry(t, "server", 3) + randomCountEntry(t, "app", 4)
 		if refused, _ := f.refusals(text); len(refused) > 0 {
 			t.Fatalf("refusals = %q, want none for:\n%s", refused, text)
 		}
@@ -81,7 +81,7 @@ func TestThePlannerAcceptsWhateverIsChosen(t *testing.T) {
 			}
 		}
 
-		text += entry(t, "added", 3) + entry(t, "zone", 2)
+		text += randomCountEntry(t, "added", 3) + randomCountEntry(t, "zone", 2)
 		if refused, _ := f.refusals(text); len(refused) > 0 {
 			t.Fatalf("refusals after the edit = %q, want none for:\n%s", refused, text)
 		}
@@ -107,8 +107,8 @@ func TestPlacementSeldomMissesWhatBruteForceFinds(t *testing.T) {
 	placed := 0
 	missed := 0
 	rapid.Check(t, func(t *rapid.T) {
-		f := livedIn(t, 3)
-		text := head + lan + "guests:\n" + entry(t, "server", 1) + entry(t, "app", 2) + entry(t, "db", 2)
+		f := newUnequalFleet(t, 3)
+		text := head + lan + "guests:\n" + randomCountEntry(t, "server", 1) + randomCountEntry(t, "app", 2) + randomCountEntry(t, "db", 2)
 		if _, unplaced := f.refusals(text); unplaced == 0 {
 			placed++
 		} else if f.fitsByForce(text, f.parse(text).GuestNames()) {

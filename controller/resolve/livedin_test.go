@@ -31,8 +31,8 @@ func storage(name, kind string, p homelabv1.Provisioning, free int64) *homelabv1
 
 const thin, thick = homelabv1.Provisioning_PROVISIONING_THIN, homelabv1.Provisioning_PROVISIONING_THICK
 
-// installed returns hosts as Proxmox's installer leaves them, with so many GiB of memory each.
-func installed(t tester, memory ...int64) *fleet {
+// newFreshFleet returns hosts as Proxmox's installer leaves them, with so many GiB of memory each.
+func newFreshFleet(t tester, memory ...int64) *fleet {
 	f := newFleet(t, 0)
 	for _, size := range memory {
 		h := f.addHost()
@@ -68,7 +68,7 @@ func (f *fleet) planOf(sp *spec.Spec, r resolve.Result, op *assess.Operation) *h
 func (f *fleet) outcome(text string) (steps, reads string) {
 	sp, r := f.resolve(text)
 	if sp == nil {
-		return "", said(r)
+		return "", questionsAndNotes(r)
 	}
 	p := f.planOf(sp, r, nil)
 	var ids []string
@@ -79,15 +79,15 @@ func (f *fleet) outcome(text string) (steps, reads string) {
 	}
 	slices.Sort(ids)
 	r.Notes = append(r.Notes, p.GetNotes()...)
-	reads = said(r)
+	reads = questionsAndNotes(r)
 	for _, c := range r.New {
 		reads += fmt.Sprintf("\n%s.%s=%s;", c.GetName(), c.GetKey(), c.GetValue())
 	}
 	return strings.Join(ids, " "), reads
 }
 
-func TestTheFirstPlanAllowsSnippetsOnceForEachProxmoxCluster(t *testing.T) {
-	f := installed(t, 16, 16, 16)
+func TestFirstPlanAllowsSnippetsOnceForEachProxmoxCluster(t *testing.T) {
+	f := newFreshFleet(t, 16, 16, 16)
 	f.Hosts["pve3"].PVE = ""
 	sp, r := f.resolve(sevenLines)
 
@@ -106,7 +106,7 @@ func TestTheFirstPlanAllowsSnippetsOnceForEachProxmoxCluster(t *testing.T) {
 
 	f.apply(sevenLines)
 	expect.Equal(t, "steps that allow snippets", fmt.Sprint(allows), "[allow/pve1/local allow/pve3/local]")
-	expect.Equal(t, "places", places(f.last), spread)
+	expect.Equal(t, "places", describePlacement(f.last), spread)
 	expect.None(t, "steps after the apply", f.Plan().GetSteps())
 }
 
@@ -293,7 +293,7 @@ func TestPlansOnRealisticHosts(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := installed(t, c.memory...)
+			f := newFreshFleet(t, c.memory...)
 			if c.before != "" {
 				f.apply(head + c.before)
 			}
@@ -313,8 +313,8 @@ func TestPlansOnRealisticHosts(t *testing.T) {
 	}
 }
 
-func TestAChosenVLANIsKept(t *testing.T) {
-	f := installed(t, 16, 16, 16)
+func TestAssignedVLANIsKept(t *testing.T) {
+	f := newFreshFleet(t, 16, 16, 16)
 	for _, h := range f.Hosts {
 		h.Bridges[0].Networks[0].Vlan = 99
 	}
@@ -324,13 +324,13 @@ func TestAChosenVLANIsKept(t *testing.T) {
 
 	f.loseRecords()
 	f.apply(sevenLines)
-	expect.Equal(t, "places without records", places(f.last), spread)
+	expect.Equal(t, "places without records", describePlacement(f.last), spread)
 	expect.Equal(t, "VLAN without records", f.last.Networks["lan"].VLAN, 99)
 }
 
-func TestARunningGuestIsRecreatedOnAHostThatIsFull(t *testing.T) {
+func TestRunningGuestIsRecreatedOnAHostThatIsFull(t *testing.T) {
 	const text = head + lan + "guests: {web: {}}\n"
-	f := installed(t, 16)
+	f := newFreshFleet(t, 16)
 	r := f.apply(text)
 	f.Hosts["pve1"].ContainerLimits = 30 * gib
 	f.Hosts["pve1"].ContainerUse = 14 * gib
@@ -352,7 +352,7 @@ func TestARunningGuestIsRecreatedOnAHostThatIsFull(t *testing.T) {
 
 func TestChoicesEndWithADeletedGuestButNotWithALostVM(t *testing.T) {
 	for deleted, want := range map[bool]string{true: "own 2 desktop", false: "ubuntu-24.04 1 laptop"} {
-		f := installed(t, 16)
+		f := newFreshFleet(t, 16)
 		f.apply(head + lan + "guests: {web: {cpus: 1}}")
 		rec := f.Memory["web"]
 		rec.Deleted = deleted
@@ -367,9 +367,9 @@ func TestChoicesEndWithADeletedGuestButNotWithALostVM(t *testing.T) {
 	}
 }
 
-func TestAStatedSubnetGetsTheResolverOfAnotherHostAndKeepsIt(t *testing.T) {
+func TestExplicitSubnetGetsAndKeepsResolverOfAnotherHost(t *testing.T) {
 	const text = head + "networks: {lan: {subnet: 192.0.2.0/24, gateway: 192.0.2.1}}\nguests: {web: {host: pve1, networks: [{network: lan, ip: 192.0.2.60}]}}"
-	f := installed(t, 16, 16)
+	f := newFreshFleet(t, 16, 16)
 	f.shows = func(o *homelabv1.Observation) {
 		if o.GetHost() == "pve1" {
 			o.DnsServers = nil
@@ -381,21 +381,21 @@ func TestAStatedSubnetGetsTheResolverOfAnotherHostAndKeepsIt(t *testing.T) {
 	expect.Equal(t, "DNS", fmt.Sprint(f.last.Networks["lan"].DNS), "[192.0.2.2]")
 }
 
-func TestABridgeThatIsInAVLANIsNotTaggedAgain(t *testing.T) {
+func TestBridgeThatIsInAVLANIsNotTaggedAgain(t *testing.T) {
 	const tagged = head + "networks: {lan: {vlan: 10, subnet: 192.0.2.0/24}}\n"
 	for _, text := range []string{
 		tagged + "guests: {web: {}}",
 		tagged + "guests: {web: {host: pve1}}",
 		head + "networks: {lan: {vlan: 10, range: 192.0.2.20-49}}\nguests: {web: {}}",
 	} {
-		f := installed(t, 16)
+		f := newFreshFleet(t, 16)
 		f.Hosts["pve1"].Bridges[0].Ports = []string{"eno1.10"}
 		steps, reads := f.outcome(text)
 		expect.Equal(t, "steps for "+text, steps, "")
 		expect.Contains(t, reads, "remove networks.lan.vlan")
 	}
 
-	f := installed(t, 16)
+	f := newFreshFleet(t, 16)
 	f.apply(tagged + "guests: {web: {}}")
 	f.Hosts["pve1"].Bridges[0].Ports = []string{"eno1.10"}
 	delete(f.Hosts["pve1"].VMs, f.Memory["web"].VMID)

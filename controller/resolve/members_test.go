@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestMembersThatGetMoreMemoryMustFitTogether(t *testing.T) {
+func TestNodesThatGetMoreMemoryMustFitTogether(t *testing.T) {
 	f := newFleet(t, 1)
 	f.Hosts["pve1"].MemoryBytes = 32 << 30
 	text := head + lan + "guests:\n  vm: {count: 3, memory: %s}\n"
@@ -32,7 +32,7 @@ func TestMembersThatGetMoreMemoryMustFitTogether(t *testing.T) {
 	}
 }
 
-func TestTheWayPastTheSafetyLimitStaysShortInALargeCount(t *testing.T) {
+func TestFixForSafetyLimitStaysShortInLargeCount(t *testing.T) {
 	f := newFleet(t, 3)
 	for _, h := range f.Hosts {
 		h.MemoryBytes = 256 << 30
@@ -52,11 +52,11 @@ func TestTheWayPastTheSafetyLimitStaysShortInALargeCount(t *testing.T) {
 	expect.Contains(t, fmt.Sprint(p.GetNotes()), want)
 }
 
-func TestMembersThatGetADataDiskMustFitTogether(t *testing.T) {
+func TestNodesThatGetADataDiskMustFitTogether(t *testing.T) {
 	f := newFleet(t, 1)
 	text := head + lan + "guests:\n  vm: {count: 3%s}\n"
 	f.apply(fmt.Sprintf(text, ""))
-	f.thick("pve1", 100)
+	f.setThickStorage("pve1", 100)
 	for size, want := range map[string]int{"30G": 3, "40G": 2, "60G": 1} {
 		f.Spec, _ = f.resolve(fmt.Sprintf(text, ", dataDisks: [{size: "+size+"}]"))
 		changed := map[string]bool{}
@@ -90,15 +90,15 @@ func stepsOf(p *homelabv1.Plan, do homelabv1.Action) (n int) {
 	return n
 }
 
-// thick gives a host thick storage with so many GiB free.
-func (f *fleet) thick(host string, free int64) {
+// setThickStorage gives a host thick storage with so many GiB free.
+func (f *fleet) setThickStorage(host string, free int64) {
 	for _, s := range f.Hosts[host].Storages {
 		s.Provisioning = homelabv1.Provisioning_PROVISIONING_THICK
 		s.FreeBytes = free << 30
 	}
 }
 
-func TestARefusalForRoomNamesTheDiskThatGrows(t *testing.T) {
+func TestRefusalForRoomNamesTheDiskThatGrows(t *testing.T) {
 	const text = head + lan + "guests:\n  vm: {count: 3, clone: full, %s}\n"
 	for _, c := range []struct {
 		keys, key string
@@ -111,7 +111,7 @@ func TestARefusalForRoomNamesTheDiskThatGrows(t *testing.T) {
 	} {
 		f := newFleet(t, 1)
 		f.apply(fmt.Sprintf(text, "disk: 20G"))
-		f.thick("pve1", 100)
+		f.setThickStorage("pve1", 100)
 
 		f.Spec, _ = f.resolve(fmt.Sprintf(text, c.keys))
 		p := f.Plan()
@@ -124,7 +124,7 @@ func TestARefusalForRoomNamesTheDiskThatGrows(t *testing.T) {
 	}
 }
 
-func TestMembersThatMoveAndGrowMustFitTogetherOnTheNewHost(t *testing.T) {
+func TestNodesThatMoveAndGrowMustFitTogetherOnTheNewHost(t *testing.T) {
 	const text = head + lan + "guests:\n  vm: {count: 3, %s}\n"
 	for keys, want := range map[string]int{
 		"memory: 8G, disk: 20G": 3, "memory: 12G, disk: 20G": 2, "memory: 20G, disk: 20G": 1,
@@ -134,7 +134,7 @@ func TestMembersThatMoveAndGrowMustFitTogetherOnTheNewHost(t *testing.T) {
 		f.Hosts["pve1"].MemoryBytes = 256 << 30
 		f.Hosts["pve2"].MemoryBytes = 32 << 30
 		f.apply(fmt.Sprintf(text, "host: pve1, memory: 4G, disk: 20G"))
-		f.thick("pve2", 100)
+		f.setThickStorage("pve2", 100)
 		f.Spec, _ = f.resolve(fmt.Sprintf(text, "host: pve2, "+keys))
 		if p := f.Plan(); stepsOf(p, homelabv1.Action_ACTION_MIGRATE) != want {
 			t.Errorf("%s: %d move to a host with 32G and 100G, want %d; notes: %v", keys, stepsOf(p, homelabv1.Action_ACTION_MIGRATE), want, p.GetNotes())
@@ -142,14 +142,14 @@ func TestMembersThatMoveAndGrowMustFitTogetherOnTheNewHost(t *testing.T) {
 	}
 }
 
-func TestAGuestThatOutgrowsItsHostGrowsAfterItsMove(t *testing.T) {
+func TestGuestThatOutgrowsItsHostGrowsAfterItsMove(t *testing.T) {
 	const text = head + lan + "guests:\n  vm: {%s}\n"
 	for _, keys := range []string{"memory: 40G, disk: 20G", "memory: 4G, disk: 200G", "memory: 4G, disk: 20G, dataDisks: [{size: 200G, mount: /data}]"} {
 		f := newFleet(t, 2)
 		f.Hosts["pve1"].MemoryBytes = 32 << 30
 		f.Hosts["pve2"].MemoryBytes = 256 << 30
 		f.apply(fmt.Sprintf(text, "host: pve1, memory: 4G, disk: 20G"))
-		f.thick("pve1", 100)
+		f.setThickStorage("pve1", 100)
 
 		moved := fmt.Sprintf(text, "host: pve2, "+keys)
 		f.Spec, _ = f.resolve(moved)
@@ -170,7 +170,7 @@ func TestAGuestThatOutgrowsItsHostGrowsAfterItsMove(t *testing.T) {
 	}
 }
 
-func TestAMemberGetsAMountAndMovesInOneApply(t *testing.T) {
+func TestNodeGetsAMountAndMovesInOneApply(t *testing.T) {
 	f := newFleet(t, 2)
 	const text = head + lan + "guests:\n  vm: {host: %s, dataDisks: [{size: 10G%s}]}\n"
 	f.apply(fmt.Sprintf(text, "pve1", ""))
@@ -183,7 +183,7 @@ func TestAMemberGetsAMountAndMovesInOneApply(t *testing.T) {
 	t.Errorf("it is not on pve2 with its mount; the next plan is %v", f.Plan())
 }
 
-func TestMembersStayWhileTheirSuccessorIsRefused(t *testing.T) {
+func TestNodesStayWhileTheirReplacementIsRefused(t *testing.T) {
 	const big = "  big: {count: 1, memory: 1T, k3s: {role: agent}}\n"
 	for _, c := range []struct {
 		name, guests string

@@ -35,7 +35,7 @@ func (r *resolver) chooseNetworks() {
 	}
 	if len(r.networks) == 0 && len(r.guests) > 0 {
 		r.networks[spec.DefaultNetwork] = &spec.Network{Name: spec.DefaultNetwork}
-		r.askAboutLeftNetworks()
+		r.askAboutRemovedNetworks()
 	}
 
 	r.networkNames = slices.Sorted(maps.Keys(r.networks))
@@ -64,17 +64,17 @@ func (r *resolver) chooseNetworks() {
 			c.Gateway = n.Gateway.String()
 		}
 		if len(stated.DNS) == 0 {
-			c.DNS = texts(n.DNS)
+			c.DNS = addressStrings(n.DNS)
 		}
 		r.result.Choices.Networks[name] = c
 	}
 }
 
-// askAboutLeftNetworks asks if the Spec no longer has the networks of its guests, and the default cannot stand for them.
-func (r *resolver) askAboutLeftNetworks() {
+// askAboutRemovedNetworks asks if the Spec no longer has the networks of its guests, and the default cannot stand for them.
+func (r *resolver) askAboutRemovedNetworks() {
 	for _, g := range r.guests {
-		if last := g.earlier.guest; last != nil && g.earlier.exists() && (len(last.NICs) > 1 || r.statedVLAN(last.NICs[0].Network) != 0) {
-			r.ask("the Spec has no networks, but "+g.Name+" has a VLAN or several interfaces\n  add the networks again; "+r.advise(remediation.ShowSpec.To("to see them", "--resolved")), "")
+		if last := g.earlier.guest; last != nil && g.earlier.exists() && (len(last.NICs) > 1 || r.explicitVLAN(last.NICs[0].Network) != 0) {
+			r.addQuestion("the Spec has no networks, but "+g.Name+" has a VLAN or several interfaces\n  add the networks again; "+r.adviseFix(remediation.ShowSpec.To("to see them", "--resolved")), "")
 			return
 		}
 	}
@@ -89,7 +89,7 @@ func (r *resolver) keepsAddresses(n *spec.Network) bool {
 	})
 }
 
-func texts(addresses []netip.Addr) []string {
+func addressStrings(addresses []netip.Addr) []string {
 	var all []string
 	for _, a := range addresses {
 		all = append(all, a.String())
@@ -167,11 +167,11 @@ func (r *resolver) networkFromHosts(n *spec.Network) {
 	}
 
 	chose := func(key, value string, from *host) {
-		r.result.New = append(r.result.New, choice("networks", n.Name, key, value, "as on "+from.Name))
+		r.result.New = append(r.result.New, newChoice("networks", n.Name, key, value, "as on "+from.Name))
 	}
 	first := all[0]
 	if i := slices.IndexFunc(all, func(a attachment) bool { return a.subnet != first.subnet }); i >= 0 {
-		r.ask(fmt.Sprintf("network %s could be %s (%s on %s) or %s (%s on %s)", n.Name, first.subnet, first.bridge, first.host.Name, all[i].subnet, all[i].bridge, all[i].host.Name),
+		r.addQuestion(fmt.Sprintf("network %s could be %s (%s on %s) or %s (%s on %s)", n.Name, first.subnet, first.bridge, first.host.Name, all[i].subnet, all[i].bridge, all[i].host.Name),
 			first.subnet.String(), "networks", n.Name, "subnet")
 		return
 	}
@@ -188,7 +188,7 @@ func (r *resolver) networkFromHosts(n *spec.Network) {
 	switch i := slices.IndexFunc(routed, func(a attachment) bool { return a.gateway != first.gateway }); {
 	case n.Gateway.IsValid():
 	case i >= 0:
-		r.ask(fmt.Sprintf("the gateway of network %s is %s on %s, and %s on %s", n.Name, first.gateway, first.host.Name, routed[i].gateway, routed[i].host.Name),
+		r.addQuestion(fmt.Sprintf("the gateway of network %s is %s on %s, and %s on %s", n.Name, first.gateway, first.host.Name, routed[i].gateway, routed[i].host.Name),
 			first.gateway.String(), "networks", n.Name, "gateway")
 	default:
 		n.Gateway = first.gateway
@@ -201,7 +201,7 @@ func (r *resolver) networkFromHosts(n *spec.Network) {
 		}
 		n.DNS = resolversOf(a.host, n)
 		if len(n.DNS) > 0 {
-			chose("dns", strings.Join(texts(n.DNS), " "), a.host)
+			chose("dns", strings.Join(addressStrings(n.DNS), " "), a.host)
 		}
 	}
 }
@@ -213,14 +213,14 @@ func (r *resolver) askForSubnet(n *spec.Network) {
 		for _, a := range r.inAnyVLAN(h, n) {
 			if why := bridge.TagsTwice(h.Bridges[a.bridge], n.VLAN); why != "" {
 				key := "networks." + n.Name + ".vlan"
-				r.ask(fmt.Sprintf("bridge %s of %s %s\n  remove %s from %s", a.bridge, h.Name, why, key, r.at(key)), "")
+				r.addQuestion(fmt.Sprintf("bridge %s of %s %s\n  remove %s from %s", a.bridge, h.Name, why, key, r.keyPosition(key)), "")
 				return
 			}
 		}
 
 		switch {
 		case h.Obs == nil:
-			has = append(has, h.away.Text)
+			has = append(has, h.whyUnavailable.Text)
 		case !h.Obs.GetReportsNetworks():
 			has = append(has, tooOld(h)+" ("+h.upgradeAgent().Line()+")")
 		default:
@@ -240,9 +240,9 @@ func (r *resolver) askForSubnet(n *spec.Network) {
 
 	seen := blocker.FewReasons(has, 3)
 	if seen == "" {
-		seen = r.advise(remediation.AddHost.To("the fleet has no host yet"))
+		seen = r.adviseFix(remediation.AddHost.To("the fleet has no host yet"))
 	}
-	r.ask(fmt.Sprintf("network %s: no host has an address %s\n  %s", n.Name, what, seen),
+	r.addQuestion(fmt.Sprintf("network %s: no host has an address %s\n  %s", n.Name, what, seen),
 		example, "networks", n.Name, "subnet")
 }
 
@@ -275,14 +275,14 @@ func (r *resolver) chooseBridges(h *host) {
 		n := r.networks[name]
 		key := hostKey{"bridges", name}
 		if last := r.Last.Networks[name]; last != nil && (last.Subnet == n.Subnet || len(r.attachments(h, n)) == 0) {
-			h.keep(key, r.lastHost(h.Name).Bridges[name])
+			h.keepEarlierValue(key, r.lastHost(h.Name).Bridges[name])
 		}
 		for _, g := range h.had {
 			if g.earlier.guest == nil {
-				h.keep(key, g.hadInterface(name, len(r.networks)).GetBridge())
+				h.keepEarlierValue(key, g.hadInterface(name, len(r.networks)).GetBridge())
 			}
 		}
-		if h.keep(key, "") || h.Obs == nil || !fact.IsYes(h.Obs.GetBridgesKnown()) {
+		if h.keepEarlierValue(key, "") || h.Obs == nil || !fact.IsYes(h.Obs.GetBridgesKnown()) {
 			continue
 		}
 
@@ -297,7 +297,7 @@ func (r *resolver) chooseBridges(h *host) {
 		if !h.Obs.GetReportsNetworks() {
 			none = noCandidate(tooOld(h), h.upgradeAgent())
 		}
-		h.choose(key, r.bridgesFor(h, n), "bridges for network "+name, none)
+		h.chooseOnlyCandidate(key, r.bridgesFor(h, n), "bridges for network "+name, none)
 	}
 }
 

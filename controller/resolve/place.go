@@ -25,8 +25,8 @@ type load struct {
 	devices    map[string]string // the guest that has a device
 }
 
-// place gives each guest a host. Guests that have one come first, so that the others see what is left.
-func (r *resolver) place() {
+// placeGuests gives each guest a host. Guests that have one come first, so that the others see what is left.
+func (r *resolver) placeGuests() {
 	for _, h := range r.hosts {
 		h.entries = map[string]int{}
 		h.images = map[string]int{}
@@ -41,14 +41,14 @@ func (r *resolver) place() {
 		case g.Host != "" && g.earlier.vm == nil:
 			named = append(named, g)
 		case g.Host != "":
-			r.put(g, r.hostsBy[g.Host])
+			r.placeOnHost(g, r.hostsBy[g.Host])
 		case h == nil || h.removed || !g.mayStayOn(h.Name):
 			open = append(open, g)
 		case g.earlier.exists() || g.earlier.placeholder != nil || g.earlier.vmHost != "":
 			if last := g.earlier.guest; last != nil && last.Host != h.Name {
-				g.chose("host", h.Name, "the VM is already on this host")
+				g.recordChoice("host", h.Name, "the VM is already on this host")
 			}
-			r.put(g, h)
+			r.placeOnHost(g, h)
 		default:
 			promised = append(promised, g)
 		}
@@ -56,14 +56,14 @@ func (r *resolver) place() {
 
 	for _, g := range named { // the planner says what its host lacks
 		h := r.hostsBy[g.Host]
-		if r.trial && !h.away.Blocks() && len(r.lacks(h, g)) > 0 {
+		if r.trial && !h.whyUnavailable.Blocks() && len(r.unmetNeeds(h, g)) > 0 {
 			r.misfits = append(r.misfits, g)
 		}
-		r.put(g, h)
+		r.placeOnHost(g, h)
 	}
 	for _, g := range promised { // it has no VM yet, so it may go elsewhere if it no longer fits
-		if h := r.hostsBy[g.earlier.host]; h.away.Blocks() || len(r.lacks(h, g)) == 0 {
-			r.put(g, h)
+		if h := r.hostsBy[g.earlier.host]; h.whyUnavailable.Blocks() || len(r.unmetNeeds(h, g)) == 0 {
+			r.placeOnHost(g, h)
 		} else {
 			open = append(open, g)
 		}
@@ -97,8 +97,8 @@ func (r *resolver) checkHostNames(g *guest) bool {
 			all = append(all, h.Name)
 		}
 		g.waits = blocker.Refused(fmt.Sprintf("%s: there is no host %s; the fleet has %s\n  %s",
-			r.at("guests."+g.Name+key), name, cmp.Or(blocker.JoinFirst(all, 8), "none"), r.advise(remediation.AddHost.To("correct the name, or add the host", "root@ADDRESS"))))
-		r.ask(g.waits.Text, "")
+			r.keyPosition("guests."+g.Name+key), name, cmp.Or(blocker.JoinFirst(all, 8), "none"), r.adviseFix(remediation.AddHost.To("correct the name, or add the host", "root@ADDRESS"))))
+		r.addQuestion(g.waits.Text, "")
 		return false
 	}
 	return true
@@ -118,20 +118,20 @@ func (r *resolver) placeAgain(g *guest, ranked []*host) {
 		if !g.earlier.exists() {
 			r.misfits = append(r.misfits, g)
 		}
-	case g.IsServer() && !g.Standby() && r.awaitedFor(g, best) != nil:
-		away := r.awaitedFor(g, best)
+	case g.IsServer() && !g.Standby() && r.hostToWaitFor(g, best) != nil:
+		away := r.hostToWaitFor(g, best)
 		key := "guests." + g.entryKey(r) + ".hosts"
-		why = blocker.Skipped(fmt.Sprintf("waiting for %s, because every other suitable host already has a server\n%s", away.Name, away.away.Text)).
+		why = blocker.Skipped(fmt.Sprintf("waiting for %s, because every other suitable host already has a server\n%s", away.Name, away.whyUnavailable.Text)).
 			With(remediation.Edit(key, "", "to place the guest without that host, list the other hosts in "+key))
 	default:
-		g.chose("host", best.Name, r.whyThere(g, best))
-		r.put(g, best)
+		g.recordChoice("host", best.Name, r.whyThere(g, best))
+		r.placeOnHost(g, best)
 		return
 	}
 
 	if old := r.hostsBy[g.earlier.host]; old != nil && g.earlier.exists() {
-		r.note(g.Name, why.After("the guest cannot move from "+old.Name+": "))
-		r.put(g, old)
+		r.addNote(g.Name, why.After("the guest cannot move from "+old.Name+": "))
+		r.placeOnHost(g, old)
 	} else {
 		r.leaveOut(g, why)
 	}
@@ -152,17 +152,17 @@ func (g *guest) mayGoTo(h *host) bool {
 // firstFit returns the first of the hosts that takes a guest now, or nil.
 func (r *resolver) firstFit(g *guest, hosts []*host) *host {
 	for _, h := range hosts {
-		if r.takes(h, g) {
+		if r.acceptsGuest(h, g) {
 			return h
 		}
 	}
 	return nil
 }
 
-// awaitedFor returns the host with the fewest servers among those that may take a server later, if it has fewer than best.
-func (r *resolver) awaitedFor(g *guest, best *host) (away *host) {
+// hostToWaitFor returns the host with the fewest servers among those that may take a server later, if it has fewer than best.
+func (r *resolver) hostToWaitFor(g *guest, best *host) (away *host) {
 	for _, h := range r.hosts {
-		mayReturn := h.away.Blocks() && !h.removed && h.Want.Enabled
+		mayReturn := h.whyUnavailable.Blocks() && !h.removed && h.Want.Enabled
 		if mayReturn && g.mayGoTo(h) && h.servers < cmp.Or(away, best).servers {
 			away = h
 		}
@@ -211,18 +211,18 @@ func (r *resolver) fitsNowhere(g *guest) blocker.Reason {
 		if !g.mayGoTo(h) {
 			continue
 		}
-		if h.away.Kind == homelabv1.NoteKind_NOTE_KIND_SKIPPED {
-			why.Kind = h.away.Kind
+		if h.whyUnavailable.Kind == homelabv1.NoteKind_NOTE_KIND_SKIPPED {
+			why.Kind = h.whyUnavailable.Kind
 		}
 		switch {
 		case len(lines) > most:
 			more++
-		case h.away.Blocks():
-			lines = append(lines, "  "+h.away.Text)
+		case h.whyUnavailable.Blocks():
+			lines = append(lines, "  "+h.whyUnavailable.Text)
 		default:
-			lines = append(lines, "  "+h.Name+": "+strings.Join(r.lacks(h, g), "; "))
+			lines = append(lines, "  "+h.Name+": "+strings.Join(r.unmetNeeds(h, g), "; "))
 			for _, key := range g.hostKeys() {
-				ways = append(ways, h.gaps[key].ways...)
+				ways = append(ways, h.gaps[key].fixes...)
 			}
 		}
 	}
@@ -237,7 +237,7 @@ func (r *resolver) fitsNowhere(g *guest) blocker.Reason {
 		ways = append(ways, remediation.Edit("hosts", "", "to use "+human.Abbreviate(unlisted, most)+", extend the hosts section of the Spec").Then(remediation.Plan))
 	}
 	key := "guests." + g.entryKey(r)
-	ways = append(ways, remediation.Edit(key, "", "change "+key+" in "+r.at("guests."+g.Name)+", free up resources, or add a host").Then(remediation.Plan))
+	ways = append(ways, remediation.Edit(key, "", "change "+key+" in "+r.keyPosition("guests."+g.Name)+", free up resources, or add a host").Then(remediation.Plan))
 	why.Text = strings.Join(lines, "\n")
 	for _, w := range ways {
 		if !slices.ContainsFunc(why.Ways(), func(have remediation.Way) bool { return have.Purpose == w.Purpose }) {
@@ -260,8 +260,8 @@ func (r *resolver) unlistedHostsFor(g *guest) (names []string) {
 	return names
 }
 
-// put places a guest on a host, and takes what it needs there.
-func (r *resolver) put(g *guest, h *host) {
+// placeOnHost places a guest on a host, and takes what it needs there.
+func (r *resolver) placeOnHost(g *guest, h *host) {
 	if g.Host == "" {
 		g.choice.Host = h.Name
 	}
@@ -272,7 +272,7 @@ func (r *resolver) put(g *guest, h *host) {
 	wasListed := r.Written.Hosts[h.Name] != nil
 	if wasListed && !h.listed {
 		way := remediation.Edit("defaults.hosts", "", "to move the guest, list only the other hosts in defaults.hosts").Then(remediation.Plan)
-		r.note(g.Name, blocker.Info("the guest remains on "+h.Name+", although the Spec no longer lists that host under hosts").With(way))
+		r.addNote(g.Name, blocker.Info("the guest remains on "+h.Name+", although the Spec no longer lists that host under hosts").With(way))
 	}
 
 	g.host = h
@@ -286,7 +286,7 @@ func (r *resolver) put(g *guest, h *host) {
 		h.devices[device] = g.Name
 	}
 
-	r.take(h, g)
+	r.reserveCapacity(h, g)
 	h.images[g.Image]++
 	h.unpromised = r.account.Uncommitted(h.Host)
 }
@@ -296,16 +296,16 @@ func (r *resolver) put(g *guest, h *host) {
 func (r *resolver) fillGaps(g *guest, h *host) bool {
 	r.keepDataStorages(h, g)
 	for _, key := range g.hostKeys() {
-		all, _ := h.values(key.section)
+		all, _ := h.sectionValues(key.section)
 		switch gap := h.gaps[key]; {
 		case all[key.name] != "" || !h.Want.Enabled:
 		case gap.example != "":
-			r.ask(gap.fact, gap.example, "hosts", h.Name, key.section, key.name)
+			r.addQuestion(gap.fact, gap.example, "hosts", h.Name, key.section, key.name)
 		case gap.fact != "":
-			r.leaveOut(g, blocker.Refused(h.Name+": "+gap.fact).With(gap.ways...))
+			r.leaveOut(g, blocker.Refused(h.Name+": "+gap.fact).With(gap.fixes...))
 			return false
 		default:
-			r.leaveOut(g, blocker.Skipped("the bridges and storages of its host are not known yet\n"+h.away.Text).With(remediation.Apply.To("when the host is back")))
+			r.leaveOut(g, blocker.Skipped("the bridges and storages of its host are not known yet\n"+h.whyUnavailable.Text).With(remediation.Apply.To("when the host is back")))
 			return false
 		}
 	}

@@ -96,7 +96,7 @@ func (l *life) check(t *rapid.T) {
 }
 
 // The model also fails the test if a lower count loses the quorum or a data disk.
-func TestNoOtherEditMovesOrRenumbersAGuest(t *testing.T) {
+func TestUnrelatedEditNeverMovesOrRenumbersGuest(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := &life{fleet: newFleet(t, 3), counts: map[string]int{"server": 3, "worker": 2, "db": 1}, order: []string{"server", "worker", "db", "app"}, first: 20}
 		for range 7 {
@@ -134,10 +134,10 @@ func TestWithThreeHostsThatFitNoneHasAMajorityOfTheServers(t *testing.T) {
 			}
 		}
 		if len(f.last.Guests) != total+3 {
-			t.Fatalf("places = %s, want %d guests", places(f.last), total+3)
+			t.Fatalf("places = %s, want %d guests", describePlacement(f.last), total+3)
 		}
 		if most := slices.Max(slices.Collect(maps.Values(on))); 2*most > total {
-			t.Fatalf("one host has %d of %d servers, want at most half: %s", most, total, places(f.last))
+			t.Fatalf("one host has %d of %d servers, want at most half: %s", most, total, describePlacement(f.last))
 		}
 	})
 }
@@ -152,7 +152,7 @@ func (f *fleet) guests() map[string]string {
 	return all
 }
 
-func TestTheResolvedSpecGivesAnEmptyFleetTheSameGuests(t *testing.T) {
+func TestResolvedSpecGivesAnEmptyFleetTheSameGuests(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := &life{fleet: newFleet(t, 3), counts: map[string]int{"server": 3, "worker": 2, "db": 1}, order: []string{"server", "worker", "db", "app"}, first: 20}
 		for range 3 {

@@ -28,12 +28,12 @@ type Questions struct {
 	all   []question
 }
 
-func (r *resolver) ask(fact, example string, path ...string) {
+func (r *resolver) addQuestion(fact, example string, path ...string) {
 	r.result.Questions.add(question{fact, path, example})
 }
 
-// advise returns the words of a way out in a question, and keeps its value.
-func (r *resolver) advise(way remediation.Way) string {
+// adviseFix returns the words of a way out in a question, and keeps its value.
+func (r *resolver) adviseFix(way remediation.Way) string {
 	r.result.Questions.Ways = append(r.result.Questions.Ways, way)
 	return way.String()
 }

@@ -69,7 +69,7 @@ func (r *resolver) mostConstrainedFirst(guests []*guest) []*guest {
 			continue
 		}
 		for _, h := range r.hosts {
-			if g.takers < manyHosts && r.takes(h, g) {
+			if g.takers < manyHosts && r.acceptsGuest(h, g) {
 				g.takers++
 			}
 		}

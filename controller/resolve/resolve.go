@@ -97,33 +97,33 @@ func (r Result) Settled() bool {
 // resolver holds the state of one call of Resolve.
 type resolver struct {
 	Input
-	open         *spec.Open
-	fleet        *inventory.Fleet
-	hosts        []*host // by name
-	hostsBy      map[string]*host
-	networks     map[string]*spec.Network
-	networkNames []string          // sorted
-	guests       []*guest          // see inOrder
-	keptOn       map[string]string // the host with a guest's old system disk
-	account      *capacity.Account
-	files        map[string]*assess.ImageChoice // by the name of the image
-	misfits      []*guest                       // the new guests that fit on no host
-	trial        bool                           // it only tries other numbers
-	result       Result
+	open             *spec.Open
+	fleet            *inventory.Fleet
+	hosts            []*host // by name
+	hostsBy          map[string]*host
+	networks         map[string]*spec.Network
+	networkNames     []string          // sorted
+	guests           []*guest          // see inOrder
+	retainedDiskHost map[string]string // the host with a guest's old system disk
+	account          *capacity.Account
+	files            map[string]*assess.ImageChoice // by the name of the image
+	misfits          []*guest                       // the new guests that fit on no host
+	trial            bool                           // it only tries other numbers
+	result           Result
 }
 
 // Resolve returns the choices for a short Spec. It changes none of its input.
 func Resolve(in Input) Result {
 	r := newResolver(in)
-	r.place()
+	r.placeGuests()
 	r.adviseMisfits()
 	r.chooseAddresses()
 	r.ensureDNS()
 	r.postponeAgents()
 	r.chooseVMIDs()
 	r.chooseVersion()
-	r.rememberLeftDisks()
-	r.finish()
+	r.rememberRemovedDisks()
+	r.collectChoices()
 	if len(r.result.Questions.all) > 0 {
 		return Result{Questions: r.result.Questions}
 	}
@@ -147,7 +147,7 @@ func newResolver(in Input) *resolver {
 	assess.ExpectOthers(r.account, r.Others, r.Records, r.fleet.Hosts)
 	r.findGuests()
 	r.findSurplus()
-	r.askAboutLeftServers()
+	r.askAboutRemovedServers()
 
 	r.chooseNetworks()
 	for _, h := range r.hosts {
@@ -159,11 +159,11 @@ func newResolver(in Input) *resolver {
 	return r
 }
 
-// finish moves the choices of the hosts and guests into the result.
-func (r *resolver) finish() {
+// collectChoices moves the choices of the hosts and guests into the result.
+func (r *resolver) collectChoices() {
 	for _, g := range r.guests {
 		if g.waits.Blocks() {
-			r.note(g.Name, g.waits)
+			r.addNote(g.Name, g.waits)
 			continue
 		}
 		r.addImage(g)
@@ -181,15 +181,15 @@ func (r *resolver) finish() {
 	}
 }
 
-func (r *resolver) note(guest string, why blocker.Reason) {
+func (r *resolver) addNote(guest string, why blocker.Reason) {
 	r.result.Notes = append(r.result.Notes, why.Note(guest, ""))
 }
 
-// at returns the place of a key in the Spec, such as homelab.yaml:14.
-func (r *resolver) at(key string) string { return assess.Position(r.Spec, key) }
+// keyPosition returns the place of a key in the Spec, such as homelab.yaml:14.
+func (r *resolver) keyPosition(key string) string { return assess.Position(r.Spec, key) }
 
-// choice describes a new choice. section and name say whose key it is, and are empty for a key of the whole Spec.
-func choice(section, name, key, value, reason string) *homelabv1.Choice {
+// newChoice describes a new choice. section and name say whose key it is, and are empty for a key of the whole Spec.
+func newChoice(section, name, key, value, reason string) *homelabv1.Choice {
 	return &homelabv1.Choice{Section: section, Name: name, Key: key, Value: value, Reason: reason}
 }
 
@@ -234,11 +234,11 @@ func (r *resolver) chooseVMIDs() {
 
 		r.result.Choices.VMIDs = ids.String()
 		if i > 0 {
-			r.result.New = append(r.result.New, choice("", "", "vmids", ids.String(), ""))
+			r.result.New = append(r.result.New, newChoice("", "", "vmids", ids.String(), ""))
 		}
 		return
 	}
-	r.ask("none of the default VMID ranges is free", "1000000-1999999", "vmids")
+	r.addQuestion("none of the default VMID ranges is free", "1000000-1999999", "vmids")
 }
 
 // chooseVersion keeps the version of k3s while the Spec's channel stays the same.
@@ -259,7 +259,7 @@ func (r *resolver) chooseVersion() {
 		if r.K3sRuns {
 			from = "the version that the cluster runs"
 		}
-		r.result.New = append(r.result.New, choice("k3s", "", "version", r.K3sVersion, from+"; "+remediation.Upgrade.To("to upgrade later").String()))
+		r.result.New = append(r.result.New, newChoice("k3s", "", "version", r.K3sVersion, from+"; "+remediation.Upgrade.To("to upgrade later").String()))
 	}
 }
 
@@ -267,17 +267,17 @@ func (r *resolver) chooseVersion() {
 func (r *resolver) keepVersion(last string) {
 	r.result.Choices.K3sVersion = last
 	stale := slices.ContainsFunc(r.guests, func(g *guest) bool { return g.earlier.stale && g.IsK3sNode() })
-	if !stale || !r.lookedInside() {
+	if !stale || !r.requireGuestProbes() {
 		return
 	}
 	if runs := r.Inside.K3sVersion; runs != "" && runs != last && r.open.Channel.Allows(runs) {
 		r.result.Choices.K3sVersion = runs
-		r.result.New = append(r.result.New, choice("k3s", "", "version", runs, "the version that the cluster runs; "+remediation.Upgrade.To("to upgrade later").String()))
+		r.result.New = append(r.result.New, newChoice("k3s", "", "version", runs, "the version that the cluster runs; "+remediation.Upgrade.To("to upgrade later").String()))
 	}
 }
 
-// lookedInside reports whether the caller has looked into the guests, and otherwise asks for that.
-func (r *resolver) lookedInside() bool {
+// requireGuestProbes reports whether the caller has looked into the guests, and otherwise asks for that.
+func (r *resolver) requireGuestProbes() bool {
 	r.result.Needs.Inside = r.Inside == nil
 	return r.Inside != nil
 }

@@ -27,7 +27,7 @@ func TestSevenLinesBecomeACompleteSpec(t *testing.T) {
 	f := newFleet(t, 3)
 	f.Hosts["pve2"].Storages = append(f.Hosts["pve2"].Storages, pool("tank"))
 	f.apply(sevenLines)
-	expect.Equal(t, "places", places(f.last), spread)
+	expect.Equal(t, "places", describePlacement(f.last), spread)
 
 	n := f.last.Networks["lan"]
 	g := f.last.Guests["worker-2"]
@@ -151,11 +151,11 @@ func TestChoicesForANewFleet(t *testing.T) {
 			}
 
 			sp, r := f.resolve(head + c.text)
-			if diff := cmp.Diff(c.said, said(r)); diff != "" {
+			if diff := cmp.Diff(c.said, questionsAndNotes(r)); diff != "" {
 				t.Errorf("questions and notes (-want +got):\n%s", diff)
 			}
-			if sp != nil && places(sp) != c.places {
-				t.Errorf("places: %s\nwant:   %s", places(sp), c.places)
+			if sp != nil && describePlacement(sp) != c.places {
+				t.Errorf("places: %s\nwant:   %s", describePlacement(sp), c.places)
 			}
 		})
 	}
@@ -192,7 +192,7 @@ func TestPlacementAfterAnEditOfARunningCluster(t *testing.T) {
 			}
 
 			sp, r := f.mustResolve(c.text)
-			expect.Equal(t, "places", places(sp), c.places)
+			expect.Equal(t, "places", describePlacement(sp), c.places)
 			expect.Equal(t, "surplus guests", len(r.Surplus), 0)
 			expect.Equal(t, "has a gateway", sp.Networks[sp.NetworkNames()[0]].Gateway.IsValid(), true)
 		})
@@ -208,7 +208,7 @@ func TestExistingGuestsJoinACountUnchanged(t *testing.T) {
 
 	r := f.apply(head + lan + "guests:\n  k3s: {count: 2, k3s: {role: agent}}\n  k3s-1: {k3s: {role: server}}\n")
 	g := f.last.Guests["k3s-1"]
-	expect.Equal(t, "places", places(f.last), "k3s-1:pve3.77 k3s-2:pve3.dhcp")
+	expect.Equal(t, "places", describePlacement(f.last), "k3s-1:pve3.77 k3s-2:pve3.dhcp")
 	expect.Equal(t, "user", g.User, "debian")
 	expect.Equal(t, "memory", g.Memory.String(), "2GiB")
 	expect.Equal(t, "version", f.last.K3s.Version, "v1.34.2+k3s1")
@@ -216,7 +216,7 @@ func TestExistingGuestsJoinACountUnchanged(t *testing.T) {
 	expect.None(t, "new choices", r.New)
 }
 
-func TestAStatedValueThatNeverTookEffectIsNotKept(t *testing.T) {
+func TestExplicitValueThatNeverTookEffectIsNotKept(t *testing.T) {
 	f := newFleet(t, 3)
 	f.apply(sevenLines)
 	before := plan.SpecDigest(f.last)
@@ -224,11 +224,11 @@ func TestAStatedValueThatNeverTookEffectIsNotKept(t *testing.T) {
 	f.last, _ = f.resolve(typo)
 	f.written = f.parse(typo)
 	if sp, _ := f.mustResolve(sevenLines); plan.SpecDigest(sp) != before {
-		t.Errorf("want the Spec from before the typo, got %s with worker-1 as %+v", places(sp), sp.Guests["worker-1"])
+		t.Errorf("want the Spec from before the typo, got %s with worker-1 as %+v", describePlacement(sp), sp.Guests["worker-1"])
 	}
 }
 
-func TestTheUserOfAnotherImageIsChosenOnce(t *testing.T) {
+func TestUserOfAnotherImageIsChosenOnce(t *testing.T) {
 	f := newFleet(t, 1)
 	f.apply(head + "guests:\n  web: {}\n")
 	const debian = head + "guests:\n  web: {image: debian-13}\n"
@@ -254,10 +254,10 @@ func TestServersUnderAnotherNameAreNotCreatedBesideTheCluster(t *testing.T) {
 	f := newFleet(t, 3)
 	f.apply(sevenLines)
 	_, r := f.resolve(strings.Replace(sevenLines, "  server:", "  servers:", 1))
-	expect.Contains(t, said(r), "for example: guests: {servers: {was: server}}")
+	expect.Contains(t, questionsAndNotes(r), "for example: guests: {servers: {was: server}}")
 }
 
-func TestALowerCountNamesItsSurplus(t *testing.T) {
+func TestLowerCountNamesItsSurplus(t *testing.T) {
 	f := newFleet(t, 3)
 	f.apply(sevenLines + "  worker-db: {}\n")
 	_, r := f.resolve(head + lan + servers + strings.Replace(workers, "3", "1", 1))
@@ -271,7 +271,7 @@ func TestALowerCountNamesItsSurplus(t *testing.T) {
 	}
 }
 
-func TestADeletedGuestReturnsToTheHostThatKeepsItsDisks(t *testing.T) {
+func TestDeletedGuestReturnsToHostThatRetainsItsDisks(t *testing.T) {
 	for _, entry := range []string{"", ", keep: 0, dataDisks: [{size: 1G}]"} {
 		f := newFleet(t, 3)
 		text := func(count int) string {
@@ -294,7 +294,7 @@ func TestLostRecordsAndAHostThatIsOffEndInAQuestion(t *testing.T) {
 	f.Hosts["pve3"].LastSeen = nil
 	sp, r := f.resolve(sevenLines)
 	expect.Equal(t, "the Spec is complete", sp != nil, false)
-	expect.Contains(t, said(r), "the values assigned to worker-3 can only be read from its VM, but pve3 does not report that VM")
+	expect.Contains(t, questionsAndNotes(r), "the values assigned to worker-3 can only be read from its VM, but pve3 does not report that VM")
 }
 
 func TestAfterLostRecordsAHostThatNobodyKnowsMayHaveTheMissingGuests(t *testing.T) {
@@ -311,23 +311,23 @@ func TestAfterLostRecordsAHostThatNobodyKnowsMayHaveTheMissingGuests(t *testing.
 		f.loseRecords()
 		in := f.input(f.parse(sevenLines))
 		delete(in.Hosts, "pve3")
-		if got := said(f.answer(in)); !strings.Contains(got, want) {
+		if got := questionsAndNotes(f.resolveUntilDone(in)); !strings.Contains(got, want) {
 			t.Errorf("PVE cluster %q: %s", pve, got)
 		}
 	}
 }
 
-func TestAGuestReturnsToTheSpecWhileItsHostIsOff(t *testing.T) {
+func TestGuestReturnsToTheSpecWhileItsHostIsOff(t *testing.T) {
 	f := newFleet(t, 3)
 	f.apply(sevenLines)
 	f.loseRecords()
 	f.apply(head + lan + servers)
 	f.Hosts["pve3"].Off = true
 	sp, _ := f.mustResolve(sevenLines)
-	expect.Equal(t, "places", places(sp), spread)
+	expect.Equal(t, "places", describePlacement(sp), spread)
 }
 
-func TestADataDiskKeepsItsSlot(t *testing.T) {
+func TestDataDiskKeepsItsSlot(t *testing.T) {
 	for _, c := range []struct{ before, after, want string }{
 		{"{size: 1G}, {size: 2G}", "{size: 2G}, {size: 1G}", "scsi2 scsi1"},
 		{"{size: 1G}, {size: 2G}", "{size: 2G}", "scsi2"},
@@ -343,13 +343,13 @@ func TestADataDiskKeepsItsSlot(t *testing.T) {
 		sp, r := f.resolve(head + "guests:\n  db: {dataDisks: [" + c.after + "]}\n")
 
 		edit := c.before + " to " + c.after
-		asks := strings.Contains(said(r), "cannot match the data disks of db to the Spec")
+		asks := strings.Contains(questionsAndNotes(r), "cannot match the data disks of db to the Spec")
 		expect.Equal(t, edit+": slots", slotsOf(sp, "db"), c.want)
 		expect.Equal(t, edit+": asks for the slots", asks, c.want == "")
 	}
 }
 
-func TestADataDiskThatLeftIsRecognisedByItsMount(t *testing.T) {
+func TestRemovedDataDiskIsRecognisedByItsMount(t *testing.T) {
 	const (
 		data  = "{size: 4G, mount: /data}"
 		logs  = "{size: 4G, mount: /logs}"
@@ -386,7 +386,7 @@ func TestADataDiskThatLeftIsRecognisedByItsMount(t *testing.T) {
 			}
 
 			sp, r := f.resolve(head + "hosts: {pve1: {}}\nguests:\n" + c.then)
-			asks := strings.Contains(said(r), "cannot match the data disks of db-2 to the Spec")
+			asks := strings.Contains(questionsAndNotes(r), "cannot match the data disks of db-2 to the Spec")
 			expect.Equal(t, "slots", slotsOf(sp, "db-2"), c.want)
 			expect.Equal(t, "asks for the slots", asks, c.want == "")
 		})
@@ -403,7 +403,7 @@ func slotsOf(sp *spec.Spec, guest string) string {
 	return strings.Join(slots, " ")
 }
 
-func TestAHostsSectionHidesNoVMAfterLostRecords(t *testing.T) {
+func TestHostsSectionHidesNoVMAfterLostRecords(t *testing.T) {
 	for _, pve := range []string{"lab", ""} {
 		f := newFleet(t, 3)
 		for _, h := range f.Hosts {
@@ -412,7 +412,7 @@ func TestAHostsSectionHidesNoVMAfterLostRecords(t *testing.T) {
 		f.apply(sevenLines)
 		f.loseRecords()
 		sp, _ := f.mustResolve(sevenLines + "hosts: {pve1: {}}\n")
-		expect.Equal(t, fmt.Sprintf("places in PVE cluster %q", pve), places(sp), spread)
+		expect.Equal(t, fmt.Sprintf("places in PVE cluster %q", pve), describePlacement(sp), spread)
 	}
 }
 
@@ -427,7 +427,7 @@ func TestRenamedGuestInheritsNothingFromADeletedGuest(t *testing.T) {
 
 		sp, r := f.mustResolve(head + lan + "guests:\n  db: {count: 2}\n  db-2: {was: db-3}\n")
 		name := fmt.Sprintf("deleted %t: ", deleted)
-		expect.Equal(t, name+"places", places(sp), "db-1:pve1.20 db-2:pve3.22")
+		expect.Equal(t, name+"places", describePlacement(sp), "db-1:pve1.20 db-2:pve3.22")
 		expect.Equal(t, name+"inherits the CPUs", sp.Guests["db-2"].CPUs == 7, false)
 		expect.Equal(t, name+"surplus guests", len(r.Surplus), 0)
 		expect.None(t, name+"new choices", r.New)
@@ -441,7 +441,7 @@ func TestGuestsThatRemainOnAnUnlistedHostAreNotedOnce(t *testing.T) {
 
 	f.addHost()
 	swapped := head + lan + "hosts: {pve1: {}, pve3: {}}\n" + web
-	expect.Contains(t, said(f.apply(swapped)), "web-2: the guest remains on pve2", "defaults.hosts")
+	expect.Contains(t, questionsAndNotes(f.apply(swapped)), "web-2: the guest remains on pve2", "defaults.hosts")
 	wantSettled(t, f.apply(swapped))
 }
 
@@ -450,5 +450,5 @@ func TestGuestThatFitsNowhereNamesTheUnlistedHosts(t *testing.T) {
 	f.Hosts["pve1"].CPUs = 2
 
 	_, result := f.resolve(head + lan + "hosts: {pve1: {}}\nguests:\n  web: {cpus: 4}\n")
-	expect.Contains(t, said(result), "to use pve2 and pve3, extend the hosts section of the Spec")
+	expect.Contains(t, questionsAndNotes(result), "to use pve2 and pve3, extend the hosts section of the Spec")
 }

@@ -44,9 +44,9 @@ func (r *resolver) chooseSettings() {
 		open := len(g.choice.SSHKeys) == 0 || g.earlier.ended
 		if open && len(keys) > 0 && !slices.Equal(keys, g.choice.SSHKeys) {
 			g.choice.SSHKeys = keys
-			g.chose("sshKeys", keyNames(keys), "")
+			g.recordChoice("sshKeys", keyNames(keys), "")
 		} else if len(g.choice.SSHKeys) == 0 && g.earlier.host == "" {
-			g.chose("sshKeys", "none", "no SSH key was found in ~/.ssh or an SSH agent; hlctl exec works without a key")
+			g.recordChoice("sshKeys", "none", "no SSH key was found in ~/.ssh or an SSH agent; hlctl exec works without a key")
 		}
 	}
 }
@@ -130,7 +130,7 @@ func (r *resolver) chooseImage(g *guest, usual string) {
 		}
 		g.choice.Image = g.Image
 		if had != g.Image {
-			g.chose("image", g.Image, "")
+			g.recordChoice("image", g.Image, "")
 		}
 	}
 
@@ -149,7 +149,7 @@ func (r *resolver) chooseImage(g *guest, usual string) {
 	if user != "" && (had == g.Image || had == "") {
 		g.choice.User = user
 	} else if last := r.Last.Guests[g.earlier.name]; had != g.Image && (last == nil || last.User != g.User) {
-		g.chose("user", g.User, "")
+		g.recordChoice("user", g.User, "")
 	}
 }
 
@@ -160,7 +160,7 @@ func (r *resolver) onlyImage() string {
 		return spec.DefaultImage
 	}
 	if len(names) > 1 {
-		r.ask(fmt.Sprintf("a guest names no image, and the Spec has %d: %s", len(names), strings.Join(names, ", ")), names[0], "defaults", "image")
+		r.addQuestion(fmt.Sprintf("a guest names no image, and the Spec has %d: %s", len(names), strings.Join(names, ", ")), names[0], "defaults", "image")
 	}
 	return names[0]
 }
@@ -174,7 +174,7 @@ func (r *resolver) addImage(g *guest) {
 	i := r.image(g.Image)
 	r.result.Choices.Images[g.Image] = spec.ImageChoice{URL: i.URL, Checksums: i.Checksums, SHA256: i.SHA256, SHA512: i.SHA512, Template: i.Template, Host: i.Host}
 	if r.Last.Images[g.Image] == nil {
-		r.result.New = append(r.result.New, choice("images", g.Image, "url", i.URL, ""))
+		r.result.New = append(r.result.New, newChoice("images", g.Image, "url", i.URL, ""))
 	}
 }
 
@@ -193,21 +193,21 @@ func chooseSizes(g *guest) {
 		g.CPUs = cmp.Or(kept.CPUs, spec.DefaultCPUs)
 		g.choice.CPUs = g.CPUs
 		if had.CPUs != g.CPUs {
-			g.chose("cpus", strconv.Itoa(g.CPUs), "")
+			g.recordChoice("cpus", strconv.Itoa(g.CPUs), "")
 		}
 	}
 	if g.Memory == (spec.Memory{}) {
 		g.Memory = cmp.Or(kept.Memory, spec.Memory{Bytes: spec.DefaultMemory})
 		g.choice.Memory = g.Memory.String()
 		if had.Memory != g.Memory {
-			g.chose("memory", g.choice.Memory, "")
+			g.recordChoice("memory", g.choice.Memory, "")
 		}
 	}
 	if g.Disk == 0 {
 		g.Disk = cmp.Or(kept.Disk, spec.DefaultDisk)
 		g.choice.Disk = spec.FormatSize(g.Disk)
 		if had.Disk != g.Disk {
-			g.chose("disk", g.choice.Disk, "")
+			g.recordChoice("disk", g.choice.Disk, "")
 		}
 	}
 }
@@ -230,7 +230,7 @@ func (r *resolver) chooseInterfaces(g *guest) {
 		names := r.networkNames
 		g.choice.Networks = names[:1:1]
 		if len(names) > 1 {
-			r.ask(fmt.Sprintf("%s names no network, and the Spec has %d: %s", g.Name, len(names), strings.Join(names, ", ")), "["+names[0]+"]", "defaults", "networks")
+			r.addQuestion(fmt.Sprintf("%s names no network, and the Spec has %d: %s", g.Name, len(names), strings.Join(names, ", ")), "["+names[0]+"]", "defaults", "networks")
 		}
 	}
 	for _, name := range g.choice.Networks {

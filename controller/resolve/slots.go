@@ -45,19 +45,19 @@ func (r *resolver) chooseSlots(g *guest) {
 	sameSize := func(a, b spec.DataDisk) bool { return (a.Size+spec.GiB-1)/spec.GiB == (b.Size+spec.GiB-1)/spec.GiB }
 	mayReturn := func(a, b spec.DataDisk) bool { return sameSize(a, b) && (a.Mount == "" || b.Mount == "") }
 	all := slices.Concat(had, retained)
-	open, had = g.match(open, had, sameMount)
-	open, unknown = g.match(open, unknown, sameMount)
-	open, retained = g.match(open, retained, sameMount)
-	open, had = g.match(open, had, sameSize)
+	open, had = g.matchDiskSlots(open, had, sameMount)
+	open, unknown = g.matchDiskSlots(open, unknown, sameMount)
+	open, retained = g.matchDiskSlots(open, retained, sameMount)
+	open, had = g.matchDiskSlots(open, had, sameSize)
 
 	// A disk that the last Spec lacks is somebody else's, unless that Spec is stale.
 	_, mountsSeen := r.seenMounts(g)
 	mayBe := func(a, b spec.DataDisk) bool { return g.earlier.stale && (!mountsSeen || a.Mount == b.Mount) }
-	open, unknown = g.match(open, unknown, func(a, b spec.DataDisk) bool { return mayBe(a, b) && sameSize(a, b) })
-	open, retained = g.match(open, retained, mayReturn)
+	open, unknown = g.matchDiskSlots(open, unknown, func(a, b spec.DataDisk) bool { return mayBe(a, b) && sameSize(a, b) })
+	open, retained = g.matchDiskSlots(open, retained, mayReturn)
 
 	doubtful := g.earlier.stale || (len(open) > 0 && len(unknown) > 0)
-	if doubtful && g.earlier.vm.GetPower() == homelabv1.Power_POWER_RUNNING && !r.lookedInside() {
+	if doubtful && g.earlier.vm.GetPower() == homelabv1.Power_POWER_RUNNING && !r.requireGuestProbes() {
 		// Any slots will do for the look, and it may answer the question.
 		had = nil
 		retained = nil
@@ -89,7 +89,7 @@ func (r *resolver) chooseSlots(g *guest) {
 		}
 		g.choice.Slots[i] = "scsi" + strconv.Itoa(next)
 		used["scsi"+strconv.Itoa(next)] = true
-		g.chose(fmt.Sprintf("dataDisks[%d].slot", i), g.choice.Slots[i], "")
+		g.recordChoice(fmt.Sprintf("dataDisks[%d].slot", i), g.choice.Slots[i], "")
 	}
 }
 
@@ -104,7 +104,7 @@ func (r *resolver) mayHaveGrown(g *guest, d spec.DataDisk, earlier []spec.DataDi
 
 // mountsOf returns the mounts that the data disks of a guest had last, by slot, as far as they are known.
 func (r *resolver) mountsOf(name string) map[string]string {
-	mounts := clone(r.Records[name].Mounts)
+	mounts := cloneMap(r.Records[name].Mounts)
 	maps.Copy(mounts, r.Last.LeftDisks[name])
 	if last := r.Last.Guests[name]; last != nil {
 		for _, d := range last.DataDisks {
@@ -183,8 +183,8 @@ func (r *resolver) hadDisks(g *guest) (had, retained []spec.DataDisk) {
 	return had, retained
 }
 
-// rememberLeftDisks keeps the mounts of the data disks that the Spec no longer has, while a VM may have such a disk.
-func (r *resolver) rememberLeftDisks() {
+// rememberRemovedDisks keeps the mounts of the data disks that the Spec no longer has, while a VM may have such a disk.
+func (r *resolver) rememberRemovedDisks() {
 	left := spec.LeftDisks{}
 	for name, last := range r.Last.Guests {
 		if len(last.DataDisks) > 0 {
@@ -202,7 +202,7 @@ func (r *resolver) rememberLeftDisks() {
 		if g.waits.Blocks() || left[g.earlier.name] == nil {
 			continue
 		}
-		left[g.Name] = clone(left[g.earlier.name])
+		left[g.Name] = cloneMap(left[g.earlier.name])
 		for i, d := range g.DataDisks {
 			if d.Slot == "" {
 				d.Slot = g.choice.Slots[i]
@@ -215,9 +215,9 @@ func (r *resolver) rememberLeftDisks() {
 	r.result.Choices.LeftDisks = left
 }
 
-// match gives open disks the slots of earlier disks that are the same, and returns the rest of both. Several equal disks
+// matchDiskSlots gives open disks the slots of earlier disks that are the same, and returns the rest of both. Several equal disks
 // match only if none is missing, and if no mount distinguishes them.
-func (g *guest) match(open []int, earlier []spec.DataDisk, same func(a, b spec.DataDisk) bool) ([]int, []spec.DataDisk) {
+func (g *guest) matchDiskSlots(open []int, earlier []spec.DataDisk, same func(a, b spec.DataDisk) bool) ([]int, []spec.DataDisk) {
 	var rest []int
 	for n, i := range open {
 		d := g.DataDisks[i]
@@ -240,6 +240,6 @@ func (r *resolver) askForSlots(g *guest, had []spec.DataDisk) {
 		disks[i] = strings.TrimSpace(fmt.Sprintf("%s %s %s", d.Slot, spec.FormatSize(d.Size), d.Mount))
 	}
 	line, _ := r.Spec.Line("guests." + g.Name + ".dataDisks")
-	r.ask(fmt.Sprintf("cannot match the data disks of %s to the Spec; the VM has %s\n  set dataDisks under guests.%[1]s, each with its slot, in %[3]s:%d",
+	r.addQuestion(fmt.Sprintf("cannot match the data disks of %s to the Spec; the VM has %s\n  set dataDisks under guests.%[1]s, each with its slot, in %[3]s:%d",
 		g.Name, strings.Join(disks, ", "), r.Spec.File, line), "")
 }

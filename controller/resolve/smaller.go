@@ -43,8 +43,8 @@ func (r *resolver) adviseMisfits() {
 
 	var edits []remediation.Way
 	for i := range numbers {
-		if n := r.raise(numbers, i); n.tried < n.wanted {
-			edits = append(edits, n.edit())
+		if n := r.raiseNumber(numbers, i); n.tried < n.wanted {
+			edits = append(edits, n.editFix())
 		}
 	}
 	if len(edits) == 0 {
@@ -62,8 +62,8 @@ func (r *resolver) adviseMisfits() {
 	}
 }
 
-// edit returns the way of writing the tried value into the Spec.
-func (n number) edit() remediation.Way {
+// editFix returns the way of writing the tried value into the Spec.
+func (n number) editFix() remediation.Way {
 	key := "guests." + n.entry + "." + string(n.key)
 	value := strconv.FormatInt(n.tried, 10)
 	if n.key == memoryKey || n.key == diskKey {
@@ -113,8 +113,8 @@ func (r *resolver) leastNumbers() []number {
 	return slices.DeleteFunc(slices.Concat(cpus, counts, memory, disks, crowded), func(n number) bool { return n.tried >= n.wanted })
 }
 
-// raise raises one of the numbers as far as all guests still fit, and returns it.
-func (r *resolver) raise(numbers []number, i int) number {
+// raiseNumber raises one of the numbers as far as all guests still fit, and returns it.
+func (r *resolver) raiseNumber(numbers []number, i int) number {
 	n := &numbers[i]
 	fits := n.tried
 	fails := n.wanted
@@ -154,6 +154,6 @@ func (r *resolver) fitsWith(numbers []number) bool {
 		}
 	}
 
-	trial.place()
+	trial.placeGuests()
 	return len(trial.misfits) == 0
 }

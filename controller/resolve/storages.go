@@ -21,25 +21,25 @@ var (
 func (r *resolver) chooseStorages(h *host) {
 	last := r.lastHost(h.Name)
 	for _, key := range []hostKey{disksKey, imagesKey, snippetsKey} {
-		h.keep(key, last.Storages[key.name])
+		h.keepEarlierValue(key, last.Storages[key.name])
 	}
 	for _, g := range h.had {
-		h.keep(disksKey, g.earlier.hardware.GetSystemDisk().GetStorage())
+		h.keepEarlierValue(disksKey, g.earlier.hardware.GetSystemDisk().GetStorage())
 		for _, snippet := range g.earlier.vm.GetSnippets() {
-			h.keep(snippetsKey, parse.Storage(snippet))
+			h.keepEarlierValue(snippetsKey, parse.Storage(snippet))
 		}
 	}
 
 	if h.Obs == nil || !fact.IsYes(h.Obs.GetStoragesKnown()) {
 		return
 	}
-	if !h.keep(disksKey, "") {
+	if !h.keepEarlierValue(disksKey, "") {
 		h.chooseStorage(disksKey, storagerule.ForDisks(h.Obs), "storages for disks", noCandidate("no active storage allows the content type images"))
 	}
-	if !h.keep(imagesKey, "") {
+	if !h.keepEarlierValue(imagesKey, "") {
 		h.chooseStorage(imagesKey, storagerule.ForImages(h.Obs), "directory storages for images", noCandidate("no directory storage for images is active"))
 	}
-	if !h.keep(snippetsKey, "") {
+	if !h.keepEarlierValue(snippetsKey, "") {
 		h.chooseStorage(snippetsKey, storagerule.ForSnippets(h.Obs, h.Want.Storages[imagesKey.name]), "storages for snippets",
 			noCandidate("no storage allows snippets, and the host agent is too old to enable them", h.upgradeAgent()))
 	}
@@ -56,7 +56,7 @@ func (h *host) chooseStorage(key hostKey, candidates []*homelabv1.Storage, what 
 		none = noCandidate("storage "+names[0]+" is not active", remediation.Edit(path, "", "activate "+names[0]+" in Proxmox, or set another storage in "+path))
 		names = nil
 	}
-	h.choose(key, names, what, none)
+	h.chooseOnlyCandidate(key, names, what, none)
 }
 
 // dataStorage returns the Proxmox storage for the key storage of a data disk, or "". That key names a kind of the host,
@@ -76,7 +76,7 @@ func (r *resolver) dataStorage(h *host, name string) string {
 func (r *resolver) keepDataStorages(h *host, g *guest) {
 	for _, d := range g.DataDisks {
 		if h.Want.StorageKind(d.Storage) == "" {
-			h.keep(hostKey{"storage", strings.ReplaceAll(d.Storage, ".", "-")}, r.dataStorage(h, d.Storage))
+			h.keepEarlierValue(hostKey{"storage", strings.ReplaceAll(d.Storage, ".", "-")}, r.dataStorage(h, d.Storage))
 		}
 	}
 }

@@ -17,7 +17,7 @@ func (r *resolver) chooseVLAN(n *spec.Network) int {
 	if n.VLAN != 0 {
 		return 0
 	}
-	if tag, kept := r.keptVLAN(n); kept {
+	if tag, kept := r.currentVLAN(n); kept {
 		return tag
 	}
 
@@ -37,20 +37,20 @@ func (r *resolver) chooseVLAN(n *spec.Network) int {
 	for _, a := range all {
 		switch {
 		case a.vlan != first.vlan:
-			r.ask(fmt.Sprintf("network %s could be VLAN %d (%s on %s) or VLAN %d (%s on %s)", n.Name, first.vlan, first.subnet, first.host.Name, a.vlan, a.subnet, a.host.Name),
+			r.addQuestion(fmt.Sprintf("network %s could be VLAN %d (%s on %s) or VLAN %d (%s on %s)", n.Name, first.vlan, first.subnet, first.host.Name, a.vlan, a.subnet, a.host.Name),
 				tag, "networks", n.Name, "vlan")
 		case fact.IsNo(a.host.Bridges[a.bridge].GetVlanAware()): // Proxmox would build a second bridge, which takes all frames with that tag
-			r.ask(fmt.Sprintf("%s has its address in VLAN %d on %s, which is not VLAN-aware: a guest with that tag could cut the host off\n"+
+			r.addQuestion(fmt.Sprintf("%s has its address in VLAN %d on %s, which is not VLAN-aware: a guest with that tag could cut the host off\n"+
 				"  make the bridge VLAN-aware in Proxmox, under System > Network", a.host.Name, a.vlan, a.bridge), "")
 		}
 	}
 
-	r.result.New = append(r.result.New, choice("networks", n.Name, "vlan", tag, "as on "+first.host.Name))
+	r.result.New = append(r.result.New, newChoice("networks", n.Name, "vlan", tag, "as on "+first.host.Name))
 	return first.vlan
 }
 
-// keptVLAN returns the tag that was chosen for a network, or 0 if a guest has an untagged interface there.
-func (r *resolver) keptVLAN(n *spec.Network) (tag int, kept bool) {
+// currentVLAN returns the tag that was chosen for a network, or 0 if a guest has an untagged interface there.
+func (r *resolver) currentVLAN(n *spec.Network) (tag int, kept bool) {
 	same := func(subnet netip.Prefix) bool {
 		return cmp.Or(n.Subnet, subnet) == subnet && r.open.Ranges[n.Name].Within(subnet)
 	}
@@ -59,7 +59,7 @@ func (r *resolver) keptVLAN(n *spec.Network) (tag int, kept bool) {
 	case last != nil && !same(last.Subnet):
 		return 0, false
 	case last != nil && last.VLAN != 0:
-		return last.VLAN, r.statedVLAN(n.Name) == 0
+		return last.VLAN, r.explicitVLAN(n.Name) == 0
 	}
 
 	return 0, slices.ContainsFunc(r.guests, func(g *guest) bool {
@@ -70,7 +70,7 @@ func (r *resolver) keptVLAN(n *spec.Network) (tag int, kept bool) {
 	})
 }
 
-// statedVLAN returns the tag that the last Spec stated for a network, or 0.
-func (r *resolver) statedVLAN(network string) int {
+// explicitVLAN returns the tag that the last Spec stated for a network, or 0.
+func (r *resolver) explicitVLAN(network string) int {
 	return cmp.Or(r.Written.Networks[network], &spec.Network{}).VLAN
 }

@@ -14,7 +14,7 @@ import (
 // defaultAmong returns the Spec with the id, or else the oldest, or nil. A destroyed one counts only if all are destroyed.
 func defaultAmong(all []*Spec, id store.SpecID) *Spec {
 	all = slices.DeleteFunc(slices.Clone(all), func(one *Spec) bool { return one.SetAside || one.Temporary() })
-	if live := undestroyed(all); len(live) > 0 {
+	if live := withoutDestroyed(all); len(live) > 0 {
 		all = live
 	}
 	if len(all) == 0 {
@@ -23,7 +23,7 @@ func defaultAmong(all []*Spec, id store.SpecID) *Spec {
 	return all[max(0, slices.IndexFunc(all, func(one *Spec) bool { return one.ID == id }))]
 }
 
-func undestroyed(all []*Spec) []*Spec {
+func withoutDestroyed(all []*Spec) []*Spec {
 	return slices.DeleteFunc(slices.Clone(all), func(one *Spec) bool { return one.Destroyed })
 }
 
@@ -33,7 +33,7 @@ func (s *Set) RefuseMovedDefault(user string) error {
 	left, hasApplied := s.stored.LeftBy[user]
 	moved := left != s.Default.ID
 	if !hasApplied {
-		moved = s.stored.MovedBy != "" && len(undestroyed(s.Permanent())) > 1
+		moved = s.stored.MovedBy != "" && len(withoutDestroyed(s.Permanent())) > 1
 	}
 	if !moved || s.Default.Complete == nil {
 		return nil
@@ -62,7 +62,7 @@ func (s *Set) DefaultSetBy(user string, id store.SpecID) store.Default {
 // DefaultWithout returns the record of the default once a user has destroyed a Spec. A user that meant another Spec
 // still does.
 func (s *Set) DefaultWithout(user string, destroyed *Spec) store.Default {
-	rest := slices.DeleteFunc(undestroyed(s.All), func(one *Spec) bool { return one == destroyed })
+	rest := slices.DeleteFunc(withoutDestroyed(s.All), func(one *Spec) bool { return one == destroyed })
 	d := s.DefaultSetBy(user, cmp.Or(defaultAmong(rest, s.Default.ID), s.Default).ID)
 	d.ID = s.Default.ID // see awaitsRebuild
 	if left, hasApplied := s.stored.LeftBy[user]; !hasApplied || left != destroyed.ID {

@@ -7,7 +7,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-func TestADestroyedDefaultOfAnEarlierReleaseGivesWay(t *testing.T) {
+func TestDestroyedDefaultOfEarlierReleaseYields(t *testing.T) {
 	t.Parallel()
 	home := &Spec{Name: "home", Complete: &spec.Spec{}}
 	trial := &Spec{Name: "trial", Complete: &spec.Spec{}, Spec: store.Spec{ID: "trial", Destroyed: true}}

@@ -38,8 +38,8 @@ var defaultLines = map[string]string{
 	"image":  "image: " + spec.DefaultImage,
 }
 
-// withKeptValues explains the removed keys whose values stay in effect.
-func withKeptValues(keys []spec.Change, written, complete *spec.Spec) []spec.Change {
+// explainValuesStillInEffect explains the removed keys whose values stay in effect.
+func explainValuesStillInEffect(keys []spec.Change, written, complete *spec.Spec) []spec.Change {
 	for i, c := range keys {
 		if !c.Removed || !complete.HasChosen(written, c) {
 			continue

@@ -63,8 +63,8 @@ func newValue(k spec.Key) string {
 	}
 }
 
-// edited returns baseSpec with values at the paths of keys.
-func edited(t *testing.T, pathsAndValues ...string) *spec.Spec {
+// editedSpec returns baseSpec with values at the paths of keys.
+func editedSpec(t *testing.T, pathsAndValues ...string) *spec.Spec {
 	t.Helper()
 	read := func(text string) (value any) {
 		if err := yaml.Unmarshal([]byte(text), &value); err != nil {
@@ -101,8 +101,8 @@ func edited(t *testing.T, pathsAndValues ...string) *spec.Spec {
 	return sp
 }
 
-// planned returns the lines about the Spec in a plan, each after a line break.
-func planned(last, next *spec.Spec) (text string) {
+// planLines returns the lines about the Spec in a plan, each after a line break.
+func planLines(last, next *spec.Spec) (text string) {
 	own := &Spec{Spec: store.Spec{Text: []byte("stored")}, Name: last.Name, Written: last, Complete: last}
 	scope := Scope{Set: NewSet([]*Spec{own}, store.Default{}), Own: own}
 	for _, s := range scope.Change(next, next, true, func(string) bool { return false }).GetSettings() {
@@ -111,7 +111,7 @@ func planned(last, next *spec.Spec) (text string) {
 	return text
 }
 
-func TestAPlanNamesEveryKeyThatChangesAndNoSecret(t *testing.T) {
+func TestPlanNamesEveryKeyThatChangesAndNoSecret(t *testing.T) {
 	t.Parallel()
 	for _, k := range spec.Keys {
 		isSection := k.Form.Types == nil && newValues[k.Path] == ""
@@ -130,10 +130,10 @@ func TestAPlanNamesEveryKeyThatChangesAndNoSecret(t *testing.T) {
 				needs = []string{"images.*", "{template: 9000}"}
 			}
 
-			last := edited(t, needs...)
-			next := edited(t, append(needs, k.Path, newValue(k))...)
+			last := editedSpec(t, needs...)
+			next := editedSpec(t, append(needs, k.Path, newValue(k))...)
 			key := strings.Replace(strings.TrimPrefix(k.Path, "guests.*."), "s3.url", "s3", 1)
-			for _, text := range []string{planned(last, next), planned(next, last)} {
+			for _, text := range []string{planLines(last, next), planLines(next, last)} {
 				named := strings.Contains(text, "\n"+key+": ") || strings.Contains(text, "\n"+key+".")
 				if !named {
 					t.Errorf("want a line for %s, but the plan says:%s", key, text)
@@ -146,7 +146,7 @@ func TestAPlanNamesEveryKeyThatChangesAndNoSecret(t *testing.T) {
 	}
 }
 
-func TestAChangedKeyHasOneLine(t *testing.T) {
+func TestChangedKeyHasOneLine(t *testing.T) {
 	t.Parallel()
 	for want, edits := range map[string][]string{
 		"":                                    {"guests.x.disk", "20G"},
@@ -156,7 +156,7 @@ func TestAChangedKeyHasOneLine(t *testing.T) {
 		"keep: 7 days -> 1 h for first and x": {"defaults.keep", "1h"},
 		"hosts: added pve2":                   {"hosts.pve2", "{}"},
 	} {
-		if got := strings.TrimSpace(planned(edited(t), edited(t, edits...))); got != want {
+		if got := strings.TrimSpace(planLines(editedSpec(t), editedSpec(t, edits...))); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -164,7 +164,7 @@ func TestAChangedKeyHasOneLine(t *testing.T) {
 
 func TestRemovedDiskKeyNeverAdvisesShrinking(t *testing.T) {
 	t.Parallel()
-	written := edited(t, "guests", "{x: {networks: [x], host: x, image: x, sshKeys: ["+publicKey+"]}}")
+	written := editedSpec(t, "guests", "{x: {networks: [x], host: x, image: x, sshKeys: ["+publicKey+"]}}")
 	for size, advised := range map[int64]bool{spec.DefaultDisk / 2: true, spec.DefaultDisk: true, spec.DefaultDisk * 2: false} {
 		complete, faults := written.Complete(&spec.Choices{
 			VMIDs: "200-299",
@@ -179,7 +179,7 @@ func TestRemovedDiskKeyNeverAdvisesShrinking(t *testing.T) {
 		}
 
 		removed := []spec.Change{{Path: "guests.*.disk", Item: "x", Removed: true}, {Path: "defaults.disk", Removed: true}}
-		for _, c := range withKeptValues(removed, written, complete) {
+		for _, c := range explainValuesStillInEffect(removed, written, complete) {
 			if strings.Contains(c.Effect, defaultLines["disk"]) != advised {
 				t.Errorf("%s of %s: effect = %q, want the default advised: %t", c.Path, spec.FormatSize(size), c.Effect, advised)
 			}

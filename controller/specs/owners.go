@@ -31,14 +31,14 @@ func (u Usage) inUse(guest string) bool {
 	return hasVM || rec.Holder.VMID != 0 || u.Kept()[guest].DataDisks
 }
 
-// known reports whether anything at all is left of a guest.
-func (u Usage) known(guest string) bool {
+// isKnown reports whether anything at all is left of a guest.
+func (u Usage) isKnown(guest string) bool {
 	_, recorded := u.Guests[guest]
 	_, kept := u.Kept()[guest]
 	return recorded || kept
 }
 
-func (u Usage) names() []string {
+func (u Usage) guestNames() []string {
 	return slices.AppendSeq(slices.Collect(maps.Keys(u.Guests)), maps.Keys(u.Kept()))
 }
 
@@ -74,7 +74,7 @@ func (s *Set) ownerOf(guest string) *Spec {
 func (s *Set) guestsOf(one *Spec, use Usage) []string {
 	names := one.Guests()
 	if one == s.unrecordedOwner() {
-		names = append(names, use.names()...)
+		names = append(names, use.guestNames()...)
 	}
 	slices.Sort(names)
 	return slices.DeleteFunc(slices.Compact(names), func(guest string) bool { return s.ownerOf(guest) != one })
@@ -89,7 +89,7 @@ func (s *Set) HasResources(one *Spec, use Usage) bool {
 func (sc Scope) Superseded(sp *spec.Spec) (all []*Spec) {
 	for _, one := range sc.All {
 		takes := func(guest string) bool { return sp.Guests[guest] != nil }
-		if one != sc.Own && slices.ContainsFunc(one.listed(), takes) && !sc.HasResources(one, sc.Use) {
+		if one != sc.Own && slices.ContainsFunc(one.listedGuests(), takes) && !sc.HasResources(one, sc.Use) {
 			all = append(all, one)
 		}
 	}
@@ -117,7 +117,7 @@ func (sc Scope) OfOthers(sp *spec.Spec, sweeps bool) map[string]bool {
 	}
 
 	others := map[string]bool{}
-	for _, guest := range slices.AppendSeq(sc.Use.names(), maps.Keys(sc.owners)) {
+	for _, guest := range slices.AppendSeq(sc.Use.guestNames(), maps.Keys(sc.owners)) {
 		if owner := sc.ownerOf(guest); owner != sc.Own && (owner != nil || !keepsStrays) {
 			others[guest] = true
 		}
@@ -146,7 +146,7 @@ func (sc Scope) OfAnother(guest string) bool {
 // that have left its file must stay its own, or the teardown of another Spec would destroy their disks.
 func (sc Scope) Record(sp *spec.Spec, now time.Time) store.Spec {
 	record := sc.Own.Spec
-	record.Left = sc.left(sc.Own, sp)
+	record.Left = sc.droppedGuests(sc.Own, sp)
 	record.RecordsLeft = true
 	if !sc.Own.Stored() {
 		record.Since = now
@@ -154,8 +154,8 @@ func (sc Scope) Record(sp *spec.Spec, now time.Time) store.Spec {
 	return record
 }
 
-func (sc Scope) left(one *Spec, sp *spec.Spec) []string {
-	return slices.DeleteFunc(sc.guestsOf(one, sc.Use), func(guest string) bool { return sp.Guests[guest] != nil || !sc.Use.known(guest) })
+func (sc Scope) droppedGuests(one *Spec, sp *spec.Spec) []string {
+	return slices.DeleteFunc(sc.guestsOf(one, sc.Use), func(guest string) bool { return sp.Guests[guest] != nil || !sc.Use.isKnown(guest) })
 }
 
 // Released returns the records of the other Specs without the guests that sp takes from them. Such a guest has left its Spec,
@@ -180,7 +180,7 @@ func (sc Scope) OwnersToRecord() (record store.Spec, ok bool) {
 		return store.Spec{}, false
 	}
 	record = one.Spec
-	record.Left = sc.left(one, one.Written)
+	record.Left = sc.droppedGuests(one, one.Written)
 	record.RecordsLeft = true
 	return record, true
 }

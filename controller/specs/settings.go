@@ -35,24 +35,24 @@ func settingChanges(last, next *spec.Spec) []*homelabv1.SettingChange {
 		s.add("updates.window", true, "%s: guests are updated and restarted without confirmation", is)
 	}
 
-	s.backups(cmp.Or(last.Backups, &spec.Backups{}), cmp.Or(next.Backups, &spec.Backups{}))
+	s.compareBackups(cmp.Or(last.Backups, &spec.Backups{}), cmp.Or(next.Backups, &spec.Backups{}))
 	if last.K3s != nil && next.K3s != nil {
-		s.snapshots(last.K3s.Snapshots, next.K3s.Snapshots)
+		s.compareSnapshots(last.K3s.Snapshots, next.K3s.Snapshots)
 	}
-	s.protect(last.Protect, next.Protect)
-	s.guests(last, next)
+	s.compareProtectedVMIDs(last.Protect, next.Protect)
+	s.compareGuests(last, next)
 	return s
 }
 
-func (s *settings) backups(last, next *spec.Backups) {
-	s.place("backups.folder", last.Folder, next.Folder)
-	s.place("backups.s3", records.Address(last.S3URL), records.Address(next.S3URL))
+func (s *settings) compareBackups(last, next *spec.Backups) {
+	s.compareDestination("backups.folder", last.Folder, next.Folder)
+	s.compareDestination("backups.s3", records.Address(last.S3URL), records.Address(next.S3URL))
 	if last.Keep > 0 && next.Keep > 0 {
-		s.keep("backups.keep", "backups", last.Keep, next.Keep)
+		s.compareRetention("backups.keep", "backups", last.Keep, next.Keep)
 	}
 }
 
-func (s *settings) place(key, last, next string) {
+func (s *settings) compareDestination(key, last, next string) {
 	switch {
 	case last == next:
 	case last == "":
@@ -64,7 +64,7 @@ func (s *settings) place(key, last, next string) {
 	}
 }
 
-func (s *settings) keep(key, what string, last, next int) {
+func (s *settings) compareRetention(key, what string, last, next int) {
 	switch {
 	case next < last:
 		s.add(key, true, "%d -> %d: older %s are deleted when the next one is written", last, next, what)
@@ -73,7 +73,7 @@ func (s *settings) keep(key, what string, last, next int) {
 	}
 }
 
-func (s *settings) snapshots(last, next spec.Snapshots) {
+func (s *settings) compareSnapshots(last, next spec.Snapshots) {
 	const key = "k3s.snapshots.every"
 	switch {
 	case last.Every == next.Every:
@@ -82,20 +82,20 @@ func (s *settings) snapshots(last, next spec.Snapshots) {
 	default:
 		s.add(key, false, "an etcd snapshot is taken every %s", human.Span(next.Every))
 	}
-	s.keep("k3s.snapshots.keep", "snapshots", last.Keep, next.Keep)
+	s.compareRetention("k3s.snapshots.keep", "snapshots", last.Keep, next.Keep)
 }
 
-func (s *settings) protect(last, next []spec.VMIDRange) {
-	if lost := uncovered(last, next); len(lost) > 0 {
+func (s *settings) compareProtectedVMIDs(last, next []spec.VMIDRange) {
+	if lost := uncoveredRanges(last, next); len(lost) > 0 {
 		s.add("protect", true, "VMID %s is no longer protected", human.Abbreviate(lost, mostNames))
 	}
-	if added := uncovered(next, last); len(added) > 0 {
+	if added := uncoveredRanges(next, last); len(added) > 0 {
 		s.add("protect", false, "VMID %s is protected", human.Abbreviate(added, mostNames))
 	}
 }
 
-// uncovered returns the parts of the ranges that none of by has. Both are sorted.
-func uncovered(ranges, by []spec.VMIDRange) (parts []string) {
+// uncoveredRanges returns the parts of the ranges that none of by has. Both are sorted.
+func uncoveredRanges(ranges, by []spec.VMIDRange) (parts []string) {
 	for _, r := range ranges {
 		for _, b := range by {
 			if r.First > r.Last || !r.Overlaps(b) {
@@ -116,8 +116,8 @@ func uncovered(ranges, by []spec.VMIDRange) (parts []string) {
 // mostNames is how many names a line lists.
 const mostNames = 4
 
-// guests adds one line for all guests that have the same change.
-func (s *settings) guests(last, next *spec.Spec) {
+// compareGuests adds one line for all guests that have the same change.
+func (s *settings) compareGuests(last, next *spec.Spec) {
 	type change struct {
 		key, fromTo string
 		asks        bool

@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-func TestASettingThatLeavesSomethingLessProtectedAsks(t *testing.T) {
+func TestSettingThatReducesProtectionNeedsConfirmation(t *testing.T) {
 	t.Parallel()
 	parse := func(guest, more string) *spec.Spec {
 		sp, faults := spec.Parse("homelab.yaml", []byte("apiVersion: homelab/v1\nname: home\nguests:\n  a: {k3s: {role: server}"+guest+"}\n"+more))

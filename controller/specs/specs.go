@@ -47,7 +47,7 @@ func (s *Spec) Stored() bool { return len(s.Text) > 0 }
 func (s *Spec) Temporary() bool { return s.Name == spec.SelftestName }
 
 // Guests returns the names that the Spec lists, and those that have left it.
-func (s *Spec) Guests() []string { return slices.Concat(s.Left, s.listed()) }
+func (s *Spec) Guests() []string { return slices.Concat(s.Left, s.listedGuests()) }
 
 // Unsettled reports whether a goal or a restore has not ended.
 func (s *Spec) Unsettled() bool { return s.Goal != nil || s.GivenUpFor != "" }
@@ -63,8 +63,8 @@ func (s *Spec) Restores() string {
 	return s.GivenUpFor
 }
 
-// listed returns the guests in the Spec's text, with their earlier names.
-func (s *Spec) listed() (names []string) {
+// listedGuests returns the guests in the Spec's text, with their earlier names.
+func (s *Spec) listedGuests() (names []string) {
 	if s.Written == nil {
 		return nil
 	}
@@ -77,7 +77,9 @@ func (s *Spec) listed() (names []string) {
 	return names
 }
 
-func (s *Spec) lists(guest string) bool { return s.Written != nil && s.Written.Guests[guest] != nil }
+func (s *Spec) listsGuest(guest string) bool {
+	return s.Written != nil && s.Written.Guests[guest] != nil
+}
 
 // Set is the Specs of a fleet at one moment. Callers share it, and must not modify it.
 type Set struct {
@@ -104,13 +106,13 @@ func NewSet(all []*Spec, stored store.Default) *Set {
 	}
 	// Of several claims to a name, the later one here counts.
 	for _, one := range s.All {
-		own(one, one.listed())
+		own(one, one.listedGuests())
 	}
 	for _, one := range slices.Backward(s.All) {
 		own(one, one.Left)
 	}
 	for _, one := range s.All {
-		own(one, slices.DeleteFunc(one.listed(), func(guest string) bool { return !one.lists(guest) }))
+		own(one, slices.DeleteFunc(one.listedGuests(), func(guest string) bool { return !one.listsGuest(guest) }))
 	}
 
 	s.Default = cmp.Or(defaultAmong(s.All, stored.ID), &Spec{})
@@ -169,7 +171,7 @@ func (s *Set) Choose(name string, guests ...string) (*Spec, error) {
 	chosen := s.Named(name)
 	by := ""
 	if chosen == nil && name != "" {
-		return nil, s.unknown(name)
+		return nil, s.unknownSpecError(name)
 	}
 
 	for _, guest := range guests {
@@ -192,7 +194,7 @@ func (s *Set) Choose(name string, guests ...string) (*Spec, error) {
 	return cmp.Or(chosen, s.Default), nil
 }
 
-func (s *Set) unknown(name string) error {
+func (s *Set) unknownSpecError(name string) error {
 	var names []string
 	for _, one := range s.All {
 		names = append(names, one.Name)

@@ -27,7 +27,7 @@ func (s *Set) takenNames(sp *spec.Spec, own *Spec, use Usage) (all []takeover) {
 		lives := s.HasResources(other, use)
 		t := takeover{owner: other}
 		has := func(name string) bool {
-			listed := lives && other.lists(name)
+			listed := lives && other.listsGuest(name)
 			return s.ownerOf(name) == other && (use.inUse(name) || listed)
 		}
 

@@ -10,13 +10,13 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// advise adds all that the planner advises to a status. The problems come first, because the number of plans is limited.
-func (f Facts) advise(resp *controllerv1.StatusResponse) {
+// addAdvice adds all that the planner advises to a status. The problems come first, because the number of plans is limited.
+func (f Facts) addAdvice(resp *controllerv1.StatusResponse) {
 	advisers := make([]*plan.Adviser, len(f.Specs))
 	for i, s := range f.Specs {
 		advisers[i] = plan.NewAdviser(s.Assessed, s.Seen)
 	}
-	resp.Advice = f.advice(resp, advisers)
+	resp.Advice = f.adviceByProblem(resp, advisers)
 	for i, a := range advisers {
 		f.addOffers(problem.Specs(resp)[i], a)
 	}
@@ -33,20 +33,20 @@ func (f Facts) addOffers(s *controllerv1.StatusResponse, a *plan.Adviser) {
 	}
 
 	for _, k := range s.GetKept() {
-		k.WaysOut = f.messages(offers.ForKept(k), s.GetSpec())
+		k.WaysOut = f.fixMessages(offers.ForKept(k), s.GetSpec())
 	}
 	for _, g := range s.GetGuests() {
 		if g.GetStoppedOnPurpose() && g.GetHealth() == controllerv1.Health_HEALTH_UNWELL {
-			g.ToStart = f.messages(offers.ToStart(g.GetName()), s.GetSpec())
+			g.ToStart = f.fixMessages(offers.ToStart(g.GetName()), s.GetSpec())
 		}
 		if g.GetOutdated() {
-			g.ToRenew = f.messages(offers.ToRenew(g.GetName()), s.GetSpec())
+			g.ToRenew = f.fixMessages(offers.ToRenew(g.GetName()), s.GetSpec())
 		}
 	}
 }
 
-// messages converts fixes to their proto form. If there are several Specs, each fix names its Spec.
-func (f Facts) messages(ways []remediation.Way, spec string) []*homelabv1.WayOut {
+// fixMessages converts fixes to their proto form. If there are several Specs, each fix names its Spec.
+func (f Facts) fixMessages(ways []remediation.Way, spec string) []*homelabv1.WayOut {
 	if len(f.Specs) > 1 {
 		for i, w := range ways {
 			ways[i] = w.ForSpec(spec)
@@ -55,8 +55,8 @@ func (f Facts) messages(ways []remediation.Way, spec string) []*homelabv1.WayOut
 	return remediation.Messages(ways)
 }
 
-// advice returns the fixes for each problem of a status.
-func (f Facts) advice(resp *controllerv1.StatusResponse, advisers []*plan.Adviser) map[string]*controllerv1.Advice {
+// adviceByProblem returns the fixes for each problem of a status.
+func (f Facts) adviceByProblem(resp *controllerv1.StatusResponse, advisers []*plan.Adviser) map[string]*controllerv1.Advice {
 	all := map[string]*controllerv1.Advice{}
 	for _, p := range problem.Of(resp, f.Now) {
 		// A problem of a host belongs to no Spec. The first Spec that uses the host advises.
@@ -71,7 +71,7 @@ func (f Facts) advice(resp *controllerv1.StatusResponse, advisers []*plan.Advise
 		}
 
 		if ways := advisers[i].For(p); len(ways) > 0 {
-			all[string(p.ID())] = &controllerv1.Advice{WaysOut: f.messages(ways, f.Specs[i].Assessed.Spec.Name)}
+			all[string(p.ID())] = &controllerv1.Advice{WaysOut: f.fixMessages(ways, f.Specs[i].Assessed.Spec.Name)}
 		}
 	}
 	return all

@@ -23,7 +23,7 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 	}
 	if cluster.Split != "" { // no count, Node or etcd member is true of all the clusters
 		return &controllerv1.ClusterStatus{
-			Api: cluster.API, Etcd: cluster.Etcd, Version: sp.K3s.Version, Split: cluster.Split, SplitServers: cluster.SplitServers, Findings: findings(st),
+			Api: cluster.API, Etcd: cluster.Etcd, Version: sp.K3s.Version, Split: cluster.Split, SplitServers: cluster.SplitServers, Findings: clusterFindings(st),
 		}
 	}
 
@@ -56,12 +56,12 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 	off, failed, unseen := st.Quorum.Count()
 	s.VoterCount = &controllerv1.VoterCount{All: int32(all.Voters), Off: int32(off), Failed: int32(failed), Unseen: int32(unseen)}
 
-	s.Findings = findings(st)
+	s.Findings = clusterFindings(st)
 	s.NewerPatch = newerPatch
 	s.MissingVolumes = missingVolumes(st)
 
 	for _, m := range cluster.Members {
-		s.Members = append(s.Members, member(st, m))
+		s.Members = append(s.Members, etcdMemberStatus(st, m))
 	}
 	slices.SortStableFunc(s.Members, func(a, b *controllerv1.MemberStatus) int {
 		return cmp.Or(cmp.Compare(a.GetMember().GetName(), b.GetMember().GetName()), cmp.Compare(a.GetMember().GetId(), b.GetMember().GetId()))
@@ -69,15 +69,15 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 	return s
 }
 
-func findings(st *assess.State) (all []*controllerv1.ClusterFinding) {
+func clusterFindings(st *assess.State) (all []*controllerv1.ClusterFinding) {
 	for _, f := range st.Findings() {
 		all = append(all, &controllerv1.ClusterFinding{Kind: f.Kind, Guest: f.Guest, Name: f.Name, Text: f.Text, Bad: f.Bad, WaysOut: remediation.Messages(f.Ways)})
 	}
 	return all
 }
 
-// member finds the guest and the Node of an etcd member. A member without a guest is a ghost.
-func member(st *assess.State, m *homelabv1.EtcdMember) *controllerv1.MemberStatus {
+// etcdMemberStatus finds the guest and the Node of an etcd member. A member without a guest is a ghost.
+func etcdMemberStatus(st *assess.State, m *homelabv1.EtcdMember) *controllerv1.MemberStatus {
 	sp := st.Spec
 	cluster := st.Cluster
 	s := &controllerv1.MemberStatus{Member: m}

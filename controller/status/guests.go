@@ -89,9 +89,9 @@ func withUnplaced(list []*controllerv1.GuestStatus, written, complete *spec.Spec
 	return list
 }
 
-// unmanaged returns the status of recorded guests that are not in the Spec, sorted. reasons has the text for each. No agent
+// unmanagedGuestStatuses returns the status of recorded guests that are not in the Spec, sorted. reasons has the text for each. No agent
 // probes them, so their health is unknown.
-func unmanaged(st *assess.State, reasons map[string]string) (list []*controllerv1.GuestStatus) {
+func unmanagedGuestStatuses(st *assess.State, reasons map[string]string) (list []*controllerv1.GuestStatus) {
 	for _, name := range slices.Sorted(maps.Keys(reasons)) {
 		s := guestStatus(st.Guest(name), st.Desired.Guests[name])
 		s.Dropped = true

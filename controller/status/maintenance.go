@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// maintenance returns the outcome of a machine's last update or reboot, or nil.
-func (f Facts) maintenance(st *assess.State, of records.Machine) *homelabv1.Maintenance {
+// lastMaintenance returns the outcome of a machine's last update or reboot, or nil.
+func (f Facts) lastMaintenance(st *assess.State, of records.Machine) *homelabv1.Maintenance {
 	m, recorded := st.Desired.Maintenance[of]
 	if !recorded {
 		return nil
@@ -59,7 +59,7 @@ func (f Facts) addHostMaintenance(st *assess.State) {
 		}
 
 		if h.GetMaintenance() == nil {
-			h.Maintenance = f.maintenance(st, records.HostMachine(name))
+			h.Maintenance = f.lastMaintenance(st, records.HostMachine(name))
 		}
 		drain := st.Desired.Drained[name]
 		calledOff := drain.ForReboot && f.Run == 0 && h.GetMaintenance().GetState() != string(records.Rebooting)
@@ -81,9 +81,9 @@ func (f Facts) blockingUpdates() map[string]*homelabv1.Maintenance {
 
 	all := map[string]*homelabv1.Maintenance{}
 	for machine := range f.Specs[0].Assessed.Desired.Maintenance {
-		seesNoBlock := func(s Spec) bool { return f.maintenance(s.Assessed, machine).GetHeld() == "" }
+		seesNoBlock := func(s Spec) bool { return f.lastMaintenance(s.Assessed, machine).GetHeld() == "" }
 		if !slices.ContainsFunc(f.Specs, seesNoBlock) {
-			all[string(machine)] = f.maintenance(f.Specs[0].Assessed, machine)
+			all[string(machine)] = f.lastMaintenance(f.Specs[0].Assessed, machine)
 		}
 	}
 	return all

@@ -18,8 +18,8 @@ type NewestSnapshot struct {
 	Unusable string
 }
 
-// rehearse asks the planner whether the newest snapshot could be restored. It returns nil while there is no cluster.
-func rehearse(s Spec) *controllerv1.RestoreRehearsal {
+// rehearseRestore asks the planner whether the newest snapshot could be restored. It returns nil while there is no cluster.
+func rehearseRestore(s Spec) *controllerv1.RestoreRehearsal {
 	st := s.Assessed
 	if !st.ClusterExists || st.UnfinishedRestore() != "" {
 		return nil

@@ -92,7 +92,7 @@ func Of(f Facts) *controllerv1.StatusResponse {
 	}
 
 	resp.BlockingUpdates = f.blockingUpdates()
-	f.advise(resp)
+	f.addAdvice(resp)
 	return resp
 }
 
@@ -103,14 +103,14 @@ func (f Facts) ofSpec(s Spec) *controllerv1.StatusResponse {
 		Spec: st.Spec.Name, SpecState: s.State, Guests: withUnplaced(Guests(st), s.Written, st.Spec), Cluster: clusterStatus(st, s.NewerPatch),
 		Kept: slices.DeleteFunc(st.KeptDisks(), func(k *homelabv1.KeptDisk) bool { return st.Desired.OfOthers[k.GetGuest()] }),
 	}
-	resp.Dropped = unmanaged(st, st.Dropped())
+	resp.Dropped = unmanagedGuestStatuses(st, st.Dropped())
 	for _, g := range slices.Concat(resp.GetGuests(), resp.GetDropped()) {
 		g.Busy = f.Busy(g.GetName()) || slices.Contains(st.Desired.Drained[f.Maintained].Guests, g.GetName())
-		g.Maintenance = f.maintenance(st, records.GuestMachine(g.GetName()))
+		g.Maintenance = f.lastMaintenance(st, records.GuestMachine(g.GetName()))
 	}
 	addSnapshots(resp.GetCluster(), st, s.Snapshots, f.Paused, f.Now)
 	if c := resp.GetCluster(); c != nil {
-		c.Rehearsal = rehearse(s)
+		c.Rehearsal = rehearseRestore(s)
 		c.Volumes = st.Coverage()
 		c.VolumesListed = Stamp(st.Volumes().Listed)
 	}
@@ -127,7 +127,7 @@ func (f Facts) addSetAside(resp *controllerv1.StatusResponse, s SetAside) {
 	for _, guest := range s.Guests {
 		reasons[guest] = "a guest of Spec " + s.Name + ", which is set aside"
 	}
-	resp.Dropped = append(resp.Dropped, unmanaged(f.Specs[0].Assessed, reasons)...)
+	resp.Dropped = append(resp.Dropped, unmanagedGuestStatuses(f.Specs[0].Assessed, reasons)...)
 	resp.SetAside = append(resp.SetAside, s.Name)
 }
 

@@ -10,23 +10,23 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func act(who, method string, at time.Time) store.AuditEntry {
+func auditEntry(who, method string, at time.Time) store.AuditEntry {
 	return store.AuditEntry{Time: at, Who: who, Method: method, Result: store.ResultOK, Count: 1}
 }
 
 func TestAuditListsNewestFirstAndFiltersByUser(t *testing.T) {
 	dir := t.TempDir()
 	ctx := t.Context()
-	s := open(t, dir)
+	s := openStore(t, dir)
 	for i := range 6 {
 		who := []string{"admin@laptop", "admin@ci"}[i%2]
-		if _, err := s.Audit.Append(ctx, act(who, fmt.Sprint(i), noon.Add(time.Duration(i)*time.Minute))); err != nil {
+		if _, err := s.Audit.Append(ctx, auditEntry(who, fmt.Sprint(i), noon.Add(time.Duration(i)*time.Minute))); err != nil {
 			t.Fatal(err)
 		}
 	}
 	s.Close()
 
-	s = open(t, dir)
+	s = openStore(t, dir)
 	defer s.Close()
 	for _, c := range []struct {
 		limit int
@@ -54,8 +54,8 @@ func TestAuditListsNewestFirstAndFiltersByUser(t *testing.T) {
 func TestAuditMarksOpenEntriesInterruptedAfterARestart(t *testing.T) {
 	dir := t.TempDir()
 	ctx := t.Context()
-	s := open(t, dir)
-	running := act("admin@laptop", "apply", noon)
+	s := openStore(t, dir)
+	running := auditEntry("admin@laptop", "apply", noon)
 	running.Result = store.ResultRunning
 	first, err := s.Audit.Append(ctx, running)
 	if err != nil {
@@ -65,7 +65,7 @@ func TestAuditMarksOpenEntriesInterruptedAfterARestart(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	ended := act("admin@laptop", "apply", noon)
+	ended := auditEntry("admin@laptop", "apply", noon)
 	ended.Ended = noon.Add(time.Minute)
 	for range 2 { // the second changes nothing
 		if err := s.Audit.End(ctx, first, ended); err != nil {
@@ -75,7 +75,7 @@ func TestAuditMarksOpenEntriesInterruptedAfterARestart(t *testing.T) {
 	}
 	s.Close()
 
-	s = open(t, dir)
+	s = openStore(t, dir)
 	defer s.Close()
 	for range 2 {
 		if err := s.Audit.MarkInterrupted(ctx); err != nil {
@@ -95,12 +95,12 @@ func TestAuditMarksOpenEntriesInterruptedAfterARestart(t *testing.T) {
 }
 
 func TestAuditKeepsConcurrentEntries(t *testing.T) {
-	s := open(t, t.TempDir())
+	s := openStore(t, t.TempDir())
 	defer s.Close()
 	var wg sync.WaitGroup
 	for range 50 {
 		wg.Go(func() {
-			if _, err := s.Audit.Append(t.Context(), act("admin@laptop", "pause", noon)); err != nil {
+			if _, err := s.Audit.Append(t.Context(), auditEntry("admin@laptop", "pause", noon)); err != nil {
 				t.Error(err)
 			}
 		})

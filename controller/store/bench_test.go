@@ -12,10 +12,10 @@ import (
 func TestBenchStoreOpensAgain(t *testing.T) {
 	const bound = 3 * time.Second
 	dir := t.TempDir()
-	open(t, dir).Close()
+	openStore(t, dir).Close()
 
 	began := time.Now()
-	open(t, dir).Close()
+	openStore(t, dir).Close()
 	took := time.Since(began)
 	plantest.Figure(t, took <= bound, "the embedded store opens and closes in %.2f s (bound %v)", took.Seconds(), bound)
 }

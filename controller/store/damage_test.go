@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestADamagedStoreSaysSo(t *testing.T) {
+func TestDamagedStoreIsReported(t *testing.T) {
 	open := func(dir string) (*Store, error) {
 		return Open(t.Context(), Config{Dir: dir, Fleet: "home", Controller: "c1"})
 	}

@@ -51,7 +51,7 @@ func (d *db) get(ctx context.Context, name string) (value, error) {
 	defer cancel()
 	resp, err := d.client.Get(ctx, d.key(name))
 	if err != nil {
-		return value{}, unavailable("read "+name, err)
+		return value{}, unavailableError("read "+name, err)
 	}
 	if len(resp.Kvs) == 0 {
 		return value{key: name, readRev: resp.Header.Revision}, nil
@@ -65,7 +65,7 @@ func (d *db) list(ctx context.Context, name string, opts ...clientv3.OpOption) (
 	defer cancel()
 	resp, err := d.client.Get(ctx, d.key(name), append([]clientv3.OpOption{clientv3.WithPrefix()}, opts...)...)
 	if err != nil {
-		return nil, 0, unavailable("read "+name, err)
+		return nil, 0, unavailableError("read "+name, err)
 	}
 	return d.values(resp), resp.Header.Revision, nil
 }
@@ -80,7 +80,7 @@ func (d *db) listTogether(ctx context.Context, what string, reads ...clientv3.Op
 	defer cancel()
 	resp, err := d.client.Txn(ctx).Then(reads...).Commit()
 	if err != nil {
-		return nil, 0, unavailable("read "+what, err)
+		return nil, 0, unavailableError("read "+what, err)
 	}
 	for _, r := range resp.Responses {
 		all = append(all, d.values((*clientv3.GetResponse)(r.GetResponseRange()))...)
@@ -96,13 +96,13 @@ func (d *db) values(resp *clientv3.GetResponse) []value {
 	return values
 }
 
-// between reads the keys from first up to, not including, end.
-func (d *db) between(ctx context.Context, first, end string) ([]value, error) {
+// listRange reads the keys from first up to, not including, end.
+func (d *db) listRange(ctx context.Context, first, end string) ([]value, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	resp, err := d.client.Get(ctx, d.key(first), clientv3.WithRange(d.key(end)))
 	if err != nil {
-		return nil, unavailable("read "+first, err)
+		return nil, unavailableError("read "+first, err)
 	}
 	return d.values(resp), nil
 }
@@ -113,13 +113,13 @@ func (d *db) commit(ctx context.Context, what string, cmps []clientv3.Cmp, then 
 	defer cancel()
 	resp, err := d.client.Txn(ctx).If(cmps...).Then(then...).Commit()
 	if err != nil {
-		return false, unavailable(what, err)
+		return false, unavailableError(what, err)
 	}
 	return resp.Succeeded, nil
 }
 
-// unchanged returns the condition that v has not changed since it was read.
-func (d *db) unchanged(v value) clientv3.Cmp {
+// unchangedCondition returns the condition that v has not changed since it was read.
+func (d *db) unchangedCondition(v value) clientv3.Cmp {
 	return clientv3.Compare(clientv3.ModRevision(d.key(v.key)), "=", v.rev)
 }
 
@@ -141,7 +141,7 @@ func (d *db) putLocked(ctx context.Context, lock *Lock, name string, data []byte
 
 // commitLocked runs the operations in one transaction, unless the lock is lost. lock may be nil.
 func (d *db) commitLocked(ctx context.Context, lock *Lock, what string, ops ...clientv3.Op) error {
-	ok, err := d.commit(ctx, what, lock.guard(), ops...)
+	ok, err := d.commit(ctx, what, lock.withHeldCondition(), ops...)
 	if err == nil && !ok {
 		err = ErrLockLost
 	}
@@ -150,7 +150,7 @@ func (d *db) commitLocked(ctx context.Context, lock *Lock, what string, ops ...c
 
 // commitIfUnchanged is commit on the condition that old has not changed since it was read.
 func (d *db) commitIfUnchanged(ctx context.Context, what string, old value, ops ...clientv3.Op) (bool, error) {
-	return d.commit(ctx, what, []clientv3.Cmp{d.unchanged(old)}, ops...)
+	return d.commit(ctx, what, []clientv3.Cmp{d.unchangedCondition(old)}, ops...)
 }
 
 func (d *db) delete(name string, opts ...clientv3.OpOption) clientv3.Op {
@@ -214,6 +214,6 @@ func unmarshal(data []byte, m proto.Message) error {
 	return nil
 }
 
-func unavailable(what string, err error) error {
+func unavailableError(what string, err error) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "store: %s: %w", what, err)
 }

@@ -24,9 +24,9 @@ import (
 // large log after a crash takes longer.
 const embedStart = 30 * time.Second
 
-// embed starts a single etcd member in this process. The member opens no port: the client reaches it by function
+// startEmbeddedEtcd starts a single etcd member in this process. The member opens no port: the client reaches it by function
 // calls.
-func (d *db) embed(ctx context.Context, cfg Config) error {
+func (d *db) startEmbeddedEtcd(ctx context.Context, cfg Config) error {
 	if cfg.Dir == "" {
 		return errdefs.Errorf(errdefs.ErrInvalid, "store: neither a folder nor endpoints are configured")
 	}

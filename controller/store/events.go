@@ -64,7 +64,7 @@ func (t EventTable) Append(ctx context.Context, run, from int64, by string, even
 
 // MutatingCalls returns the calls of the runs first to last, inclusive, in order.
 func (t EventTable) MutatingCalls(ctx context.Context, first, last int64) ([]MutatingCall, error) {
-	values, err := t.db.between(ctx, callsPrefix(first), callsPrefix(last+1))
+	values, err := t.db.listRange(ctx, callsPrefix(first), callsPrefix(last+1))
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func (t EventTable) Follow(ctx context.Context, run int64, follow bool, each fun
 			return nil, err
 		}
 		if !ok || resp.Err() != nil {
-			return nil, unavailable(fmt.Sprintf("follow run %d", run), resp.Err())
+			return nil, unavailableError(fmt.Sprintf("follow run %d", run), resp.Err())
 		}
 
 		for _, e := range resp.Events {

@@ -12,9 +12,9 @@ import (
 // maxTxnBytes bounds the values of one transaction. etcd takes 1.5 MiB in one request.
 const maxTxnBytes = 1 << 20
 
-// exported reports whether a key belongs into a backup. A lock ends with its process. Sessions and enrolment tokens
+// isExportedKey reports whether a key belongs into a backup. A lock ends with its process. Sessions and enrolment tokens
 // must not become valid again after they were revoked or used. A goal may have ended long ago, and a workload be back.
-func exported(key string) bool {
+func isExportedKey(key string) bool {
 	isLock := key == lockKey || key == selftestKey
 	passing := isGoalKey(key) || isWorkloadsKey(key)
 	return !isLock && !passing && !strings.HasPrefix(key, sessionsPrefix) && !strings.HasPrefix(key, tokensPrefix)
@@ -41,7 +41,7 @@ func (s *Store) Export(ctx context.Context) (map[string][]byte, error) {
 	values, _, err := s.db.list(ctx, "")
 	records := make(map[string][]byte, len(values))
 	for _, v := range values {
-		if exported(v.key) {
+		if isExportedKey(v.key) {
 			records[v.key] = v.data
 		}
 	}
@@ -59,7 +59,7 @@ func (s *Store) Import(ctx context.Context, records map[string][]byte) error {
 	var ops []clientv3.Op
 	for _, v := range present {
 		_, stays := records[v.key]
-		if replaced := !stays && exported(v.key) && v.key != "epoch"; replaced || isGoalKey(v.key) {
+		if replaced := !stays && isExportedKey(v.key) && v.key != "epoch"; replaced || isGoalKey(v.key) {
 			ops = append(ops, s.db.delete(v.key))
 		}
 	}
@@ -74,7 +74,7 @@ func (s *Store) Import(ctx context.Context, records map[string][]byte) error {
 				continue
 			}
 		}
-		if exported(key) {
+		if isExportedKey(key) {
 			ops = append(ops, s.db.put(key, records[key]))
 		}
 	}

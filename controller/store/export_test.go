@@ -10,10 +10,10 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 )
 
-func TestAnImportReplacesTheRecordsAndCanBeRepeated(t *testing.T) {
+func TestImportReplacesTheRecordsAndCanBeRepeated(t *testing.T) {
 	ctx := t.Context()
-	from := open(t, t.TempDir())
-	to := open(t, t.TempDir())
+	from := openStore(t, t.TempDir())
+	to := openStore(t, t.TempDir())
 	defer from.Close()
 	defer to.Close()
 	must := func(err error) {
@@ -25,7 +25,7 @@ func TestAnImportReplacesTheRecordsAndCanBeRepeated(t *testing.T) {
 
 	// The longest Spec that is stored in one key.
 	text := bytes.Repeat([]byte("#"), 1<<20)
-	must(from.Specs.Put(ctx, lock(t, from), store.Spec{File: "homelab.yaml", Text: text}))
+	must(from.Specs.Put(ctx, acquireRunLock(t, from), store.Spec{File: "homelab.yaml", Text: text}))
 	_, err := from.Epoch.Raise(ctx, 3)
 	must(err)
 	records, err := from.Export(ctx)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestAStoreOpensAfterItsFirstStartWasInterrupted(t *testing.T) {
+func TestStoreOpensAfterItsFirstStartWasInterrupted(t *testing.T) {
 	t.Parallel()
 	cfg := Config{Dir: t.TempDir(), Fleet: "f", Controller: "c", Log: slog.New(slog.DiscardHandler)}
 	ended, cancel := context.WithCancel(t.Context())

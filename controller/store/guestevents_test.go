@@ -18,7 +18,7 @@ import (
 func TestGuestRecordsSurviveARestart(t *testing.T) {
 	dir := t.TempDir()
 	ctx := t.Context()
-	s := open(t, dir)
+	s := openStore(t, dir)
 	want, err := s.Guests.Change(ctx, nil, "k3s-1", func(g *records.Guest) error {
 		g.NodeName = "k3s-pve"
 		g.Role = "server"
@@ -49,7 +49,7 @@ func TestGuestRecordsSurviveARestart(t *testing.T) {
 	}
 	s.Close()
 
-	s = open(t, dir)
+	s = openStore(t, dir)
 	defer s.Close()
 	guests, err := s.Guests.All(ctx)
 	expect.NoError(t, "Guests.All", err)
@@ -75,7 +75,7 @@ func TestGuestRecordsSurviveARestart(t *testing.T) {
 }
 
 func TestGenerationsContinueAfterAnAdoption(t *testing.T) {
-	s := open(t, t.TempDir())
+	s := openStore(t, t.TempDir())
 	defer s.Close()
 	ctx := t.Context()
 	set := func(n int32) error {
@@ -100,8 +100,8 @@ func TestGenerationsContinueAfterAnAdoption(t *testing.T) {
 	expect.DeepEqual(t, "generation after Delete", g.Generation, 4)
 }
 
-func TestTheLatestGuestEventsAreKeptInOrder(t *testing.T) {
-	s := open(t, t.TempDir())
+func TestLatestGuestEventsAreKeptInOrder(t *testing.T) {
+	s := openStore(t, t.TempDir())
 	defer s.Close()
 	ctx := t.Context()
 	for i := range 203 {
@@ -127,7 +127,7 @@ func TestTheLatestGuestEventsAreKeptInOrder(t *testing.T) {
 }
 
 func TestConcurrentGuestEventsAreAllKept(t *testing.T) {
-	s := open(t, t.TempDir())
+	s := openStore(t, t.TempDir())
 	defer s.Close()
 	var wg sync.WaitGroup
 	for i := range 4 {

@@ -89,7 +89,7 @@ func (t GuestTable) change(ctx context.Context, lock *Lock, name string, exists 
 			return records.Guest{}, fmt.Errorf("store: %s: %w", record, err)
 		}
 		newHighest := strconv.Itoa(int(max(highest, g.Generation)))
-		unchanged := lock.guard(t.db.unchanged(old), t.db.unchanged(last))
+		unchanged := lock.withHeldCondition(t.db.unchangedCondition(old), t.db.unchangedCondition(last))
 		ok, err := t.db.commit(ctx, "write "+record, unchanged, t.db.put(record, data), t.db.put(counter, []byte(newHighest)))
 		if err != nil {
 			return records.Guest{}, err

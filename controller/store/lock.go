@@ -69,11 +69,11 @@ func (t LockTable) Acquire(ctx context.Context, by string, now time.Time) (*Lock
 	defer cancel()
 	lease, err := t.db.client.Grant(grantCtx, int64(lockTTL/time.Second))
 	if err != nil {
-		return nil, unavailable("take the run lock", err)
+		return nil, unavailableError("take the run lock", err)
 	}
 	l := &Lock{db: t.db, key: t.key, lease: lease.ID, lost: make(chan struct{})}
-	if err := l.take(ctx, data); err != nil {
-		l.revoke()
+	if err := l.acquire(ctx, data); err != nil {
+		l.revokeLease()
 		return nil, err
 	}
 
@@ -82,8 +82,8 @@ func (t LockTable) Acquire(ctx context.Context, by string, now time.Time) (*Lock
 	alive, err := t.db.client.KeepAlive(keep, lease.ID)
 	if err != nil {
 		stop()
-		l.revoke()
-		return nil, unavailable("keep the run lock", err)
+		l.revokeLease()
+		return nil, unavailableError("keep the run lock", err)
 	}
 
 	go func() {
@@ -94,7 +94,7 @@ func (t LockTable) Acquire(ctx context.Context, by string, now time.Time) (*Lock
 	return l, nil
 }
 
-func (l *Lock) take(ctx context.Context, data []byte) error {
+func (l *Lock) acquire(ctx context.Context, data []byte) error {
 	for range changeAttempts {
 		old, err := l.db.get(ctx, l.key)
 		if err != nil {
@@ -113,10 +113,10 @@ func (l *Lock) take(ctx context.Context, data []byte) error {
 
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		put := clientv3.OpPut(l.db.key(l.key), string(data), clientv3.WithLease(l.lease))
-		resp, err := l.db.client.Txn(ctx).If(l.db.unchanged(old)).Then(put).Commit()
+		resp, err := l.db.client.Txn(ctx).If(l.db.unchangedCondition(old)).Then(put).Commit()
 		cancel()
 		if err != nil {
-			return unavailable("take the run lock", err)
+			return unavailableError("take the run lock", err)
 		}
 		if resp.Succeeded {
 			l.created = resp.Header.Revision
@@ -144,11 +144,11 @@ func (l *Lock) Unlock() {
 	l.once.Do(func() {
 		l.stop()
 		<-l.lost
-		l.revoke()
+		l.revokeLease()
 	})
 }
 
-func (l *Lock) revoke() {
+func (l *Lock) revokeLease() {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
 	if _, err := l.db.client.Revoke(ctx, l.lease); err != nil && !errors.Is(err, context.Canceled) {
@@ -156,12 +156,12 @@ func (l *Lock) revoke() {
 	}
 }
 
-// guard adds the condition that the lock is held; a nil lock adds none.
-func (l *Lock) guard(cmps ...clientv3.Cmp) []clientv3.Cmp {
+// withHeldCondition adds the condition that the lock is held; a nil lock adds none.
+func (l *Lock) withHeldCondition(cmps ...clientv3.Cmp) []clientv3.Cmp {
 	if l == nil {
 		return cmps
 	}
-	return append(cmps, l.db.unchanged(value{key: l.key, rev: l.created}))
+	return append(cmps, l.db.unchangedCondition(value{key: l.key, rev: l.created}))
 }
 
 func (l *Lock) isLost() bool {

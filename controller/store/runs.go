@@ -72,7 +72,7 @@ func (t RunTable) Begin(ctx context.Context, lock *Lock, by, what string, now ti
 		ops = append(ops, t.dropBefore("events/", run-keepRuns+1)...)
 		ops = append(ops, t.dropBefore("audit/", run-keepRunCalls+1)...)
 
-		ok, err := t.db.commit(ctx, "begin a run", lock.guard(t.db.unchanged(last)), ops...)
+		ok, err := t.db.commit(ctx, "begin a run", lock.withHeldCondition(t.db.unchangedCondition(last)), ops...)
 		if err != nil {
 			return nil, err
 		}

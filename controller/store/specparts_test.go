@@ -9,7 +9,7 @@ import (
 )
 
 // The embedded etcd has the default limit of 1.5 MiB for a request, like an external one.
-func TestALargeSpecIsStoredOnceAndLeavesNothingBehind(t *testing.T) {
+func TestLargeSpecIsStoredOnceAndLeavesNothingBehind(t *testing.T) {
 	ctx := t.Context()
 	s, err := Open(ctx, Config{Dir: t.TempDir(), Fleet: "f", Controller: "c", Log: slog.New(slog.DiscardHandler), NoSync: true})
 	if err != nil {

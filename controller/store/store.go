@@ -89,7 +89,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	if len(cfg.Endpoints) > 0 {
 		err = d.connect(cfg)
 	} else {
-		err = d.embed(ctx, cfg)
+		err = d.startEmbeddedEtcd(ctx, cfg)
 	}
 	if err != nil {
 		return nil, err

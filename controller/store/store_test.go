@@ -23,7 +23,7 @@ import (
 
 var noon = time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC)
 
-func open(t *testing.T, dir string) *store.Store {
+func openStore(t *testing.T, dir string) *store.Store {
 	t.Helper()
 	s, err := store.Open(t.Context(), store.Config{
 		Dir: dir, Fleet: "homelab", Controller: "controller-1", Log: slog.New(slog.DiscardHandler), NoSync: true,
@@ -34,7 +34,7 @@ func open(t *testing.T, dir string) *store.Store {
 	return s
 }
 
-func lock(t *testing.T, s *store.Store) *store.Lock {
+func acquireRunLock(t *testing.T, s *store.Store) *store.Lock {
 	t.Helper()
 	l, err := s.RunLock.Acquire(t.Context(), "admin@laptop", noon)
 	if err != nil {
@@ -47,8 +47,8 @@ func lock(t *testing.T, s *store.Store) *store.Lock {
 func TestRecordsSurviveARestart(t *testing.T) {
 	dir := t.TempDir()
 	ctx := t.Context()
-	s := open(t, dir)
-	l := lock(t, s)
+	s := openStore(t, dir)
+	l := acquireRunLock(t, s)
 	guest, err := s.Guests.Change(ctx, l, "k3s-1", func(g *records.Guest) error {
 		g.Host = "pve1"
 		g.VMID = 201
@@ -76,7 +76,7 @@ func TestRecordsSurviveARestart(t *testing.T) {
 	expect.DeepEqual(t, "first epoch", epoch, 1)
 	s.Close()
 
-	s = open(t, dir)
+	s = openStore(t, dir)
 	defer s.Close()
 	guests, err := s.Guests.All(ctx)
 	expect.NoError(t, "Guests.All", err)
@@ -100,10 +100,10 @@ func TestRecordsSurviveARestart(t *testing.T) {
 }
 
 // With over a hundred unapplied entries, etcd compacts its log during the start. The election must cope with that.
-func TestTheStoreStartsAfterItWasCutOff(t *testing.T) {
+func TestStoreStartsAfterItWasCutOff(t *testing.T) {
 	dir := t.TempDir()
 	for life := range 4 {
-		s := open(t, dir)
+		s := openStore(t, dir)
 		for i := range 120 {
 			if err := s.Hosts.Put(t.Context(), "pve1", store.Host{Seen: noon, VMIDs: []int32{int32(life), int32(i)}}); err != nil {
 				t.Fatal(err)
@@ -117,7 +117,7 @@ func TestTheStoreStartsAfterItWasCutOff(t *testing.T) {
 		dir = next
 	}
 
-	s := open(t, dir)
+	s := openStore(t, dir)
 	defer s.Close()
 	hosts, err := s.Hosts.All(t.Context())
 	expect.NoError(t, "Hosts.All", err)
@@ -126,7 +126,7 @@ func TestTheStoreStartsAfterItWasCutOff(t *testing.T) {
 
 // etcd's client leaves TLS aside for an address that begins with http, whatever else it
 // was given.
-func TestAnExternalEtcdIsSpokenToWithCertificatesOnly(t *testing.T) {
+func TestExternalEtcdRequiresCertificates(t *testing.T) {
 	for _, endpoint := range []string{"http://127.0.0.1:2379", "unix:///run/etcd", "127.0.0.1:2379", "https://127.0.0.1", "https://user@127.0.0.1:2379", "https://", ""} {
 		if err := store.CheckEndpoint(endpoint); !errors.Is(err, errdefs.ErrInvalid) {
 			t.Errorf("CheckEndpoint(%q) = %v, want ErrInvalid", endpoint, err)
@@ -144,9 +144,9 @@ func TestAnExternalEtcdIsSpokenToWithCertificatesOnly(t *testing.T) {
 	}
 }
 
-func TestASecondProcessIsKeptOut(t *testing.T) {
+func TestSecondProcessIsLockedOut(t *testing.T) {
 	dir := t.TempDir()
-	s := open(t, dir)
+	s := openStore(t, dir)
 	defer s.Close()
 	_, err := store.Open(t.Context(), store.Config{Dir: dir, Fleet: "homelab", Controller: "controller-1"})
 	if !errors.Is(err, errdefs.ErrBusy) {
@@ -155,9 +155,9 @@ func TestASecondProcessIsKeptOut(t *testing.T) {
 }
 
 func TestOneRunAtATime(t *testing.T) {
-	s := open(t, t.TempDir())
+	s := openStore(t, t.TempDir())
 	defer s.Close()
-	first := lock(t, s)
+	first := acquireRunLock(t, s)
 	_, err := s.RunLock.Acquire(t.Context(), "cron@nas", noon)
 	if !errors.Is(err, errdefs.ErrBusy) || !strings.Contains(err.Error(), "admin@laptop") {
 		t.Fatalf("second Acquire = %v, want ErrBusy that names the first user", err)
@@ -181,17 +181,17 @@ func TestOneRunAtATime(t *testing.T) {
 	}
 }
 
-func TestALockLeftByAKilledControllerIsFree(t *testing.T) {
+func TestLockLeftByAKilledControllerIsFree(t *testing.T) {
 	dir := t.TempDir()
-	s := open(t, dir)
-	l := lock(t, s)
+	s := openStore(t, dir)
+	l := acquireRunLock(t, s)
 	run, err := s.Runs.Begin(t.Context(), l, "admin@laptop", "apply", noon)
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.Close() // the lock was not given back
 
-	s = open(t, dir)
+	s = openStore(t, dir)
 	defer s.Close()
 	if err := s.Runs.MarkInterrupted(t.Context(), noon.Add(time.Minute)); err != nil {
 		t.Fatal(err)
@@ -200,13 +200,13 @@ func TestALockLeftByAKilledControllerIsFree(t *testing.T) {
 	expect.NoError(t, "Runs.Get", err)
 	expect.DeepEqual(t, "state of the killed controller's run", got.GetState(), store.StateInterrupted)
 
-	next, err := s.Runs.Begin(t.Context(), lock(t, s), "admin@laptop", "apply", noon)
+	next, err := s.Runs.Begin(t.Context(), acquireRunLock(t, s), "admin@laptop", "apply", noon)
 	expect.NoError(t, "Begin", err)
 	expect.DeepEqual(t, "next run", next.GetRun(), run.GetRun()+1)
 }
 
-func TestAGenerationNeverComesBack(t *testing.T) {
-	s := open(t, t.TempDir())
+func TestGenerationIsNeverReused(t *testing.T) {
+	s := openStore(t, t.TempDir())
 	defer s.Close()
 	ctx := t.Context()
 	set := func(n int32) error {
@@ -230,7 +230,7 @@ func TestAGenerationNeverComesBack(t *testing.T) {
 }
 
 func TestConcurrentChangesAreAllKept(t *testing.T) {
-	s := open(t, t.TempDir())
+	s := openStore(t, t.TempDir())
 	defer s.Close()
 	var wg sync.WaitGroup
 	for i := range 4 {
@@ -255,10 +255,10 @@ func event(i int, kind homelabv1.EventKind) *homelabv1.Event {
 	return &homelabv1.Event{Time: timestamppb.New(noon), Kind: kind, Text: fmt.Sprint(i), Step: "create/pve1/k3s-1"}
 }
 
-func TestASnapshotOfAnEarlierReleaseIsNotListedAsHeal(t *testing.T) {
-	s := open(t, t.TempDir())
+func TestSnapshotOfAnEarlierReleaseIsNotListedAsHeal(t *testing.T) {
+	s := openStore(t, t.TempDir())
 	defer s.Close()
-	l := lock(t, s)
+	l := acquireRunLock(t, s)
 	defer l.Unlock()
 	for by, want := range map[string]string{"snapshots": "snapshot", "heal": "heal"} {
 		if _, err := s.Runs.Begin(t.Context(), l, by, "heal", noon); err != nil {
@@ -270,11 +270,11 @@ func TestASnapshotOfAnEarlierReleaseIsNotListedAsHeal(t *testing.T) {
 	}
 }
 
-func TestARunIsFollowedFromItsFirstEventToItsEnd(t *testing.T) {
-	s := open(t, t.TempDir())
+func TestRunIsFollowedFromItsFirstEventToItsEnd(t *testing.T) {
+	s := openStore(t, t.TempDir())
 	defer s.Close()
 	ctx := t.Context()
-	l := lock(t, s)
+	l := acquireRunLock(t, s)
 	run, err := s.Runs.Begin(ctx, l, "admin@laptop", "apply", noon)
 	if err != nil {
 		t.Fatal(err)
@@ -327,10 +327,10 @@ func TestARunIsFollowedFromItsFirstEventToItsEnd(t *testing.T) {
 }
 
 func TestOldRunsAreDropped(t *testing.T) {
-	s := open(t, t.TempDir())
+	s := openStore(t, t.TempDir())
 	defer s.Close()
 	ctx := t.Context()
-	l := lock(t, s)
+	l := acquireRunLock(t, s)
 	for i := range 103 {
 		run, err := s.Runs.Begin(ctx, l, "a", "apply", noon)
 		if err != nil {
@@ -364,10 +364,10 @@ func TestOldRunsAreDropped(t *testing.T) {
 	expect.DeepEqual(t, "number of events", events, 100)
 }
 
-func TestAFollowerThatGoesAwayEnds(t *testing.T) {
-	s := open(t, t.TempDir())
+func TestFollowerThatGoesAwayEnds(t *testing.T) {
+	s := openStore(t, t.TempDir())
 	defer s.Close()
-	run, err := s.Runs.Begin(t.Context(), lock(t, s), "a", "apply", noon)
+	run, err := s.Runs.Begin(t.Context(), acquireRunLock(t, s), "a", "apply", noon)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -92,7 +92,7 @@ func (t TokenTable) Use(ctx context.Context, token Token, given Certificate) (ok
 		return false, fmt.Errorf("store: %w", err)
 	}
 	since := clientv3.Compare(clientv3.ModRevision(t.db.key(issuedPrefix)).WithPrefix(), "<", token.readRev+1)
-	return t.db.commit(ctx, "use a token", []clientv3.Cmp{t.db.unchanged(value{key: tokensPrefix + token.ID, rev: token.rev}), since},
+	return t.db.commit(ctx, "use a token", []clientv3.Cmp{t.db.unchangedCondition(value{key: tokensPrefix + token.ID, rev: token.rev}), since},
 		t.db.put(tokensPrefix+token.ID, data), t.db.put(issuedPrefix+given.Serial, issued))
 }
 

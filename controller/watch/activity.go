@@ -14,9 +14,9 @@ type activity struct {
 	guests map[string]bool
 }
 
-// activity returns what runs have done since a time. A run that ended during an observation still explains what was
+// activitySince returns what runs have done since a time. A run that ended during an observation still explains what was
 // seen, and the guests of a goal's part stay busy until its next part has ended.
-func (w *Watcher) activity(ctx context.Context, since time.Time) (activity, error) {
+func (w *Watcher) activitySince(ctx context.Context, since time.Time) (activity, error) {
 	_, held, err := w.fleet.Store.RunLock.Holder(ctx)
 	if err != nil {
 		return activity{}, err
@@ -41,6 +41,6 @@ func (w *Watcher) activity(ctx context.Context, since time.Time) (activity, erro
 
 // CurrentRun returns the run in progress at any controller, or 0.
 func (w *Watcher) CurrentRun(ctx context.Context) (int64, error) {
-	a, err := w.activity(ctx, w.fleet.Now())
+	a, err := w.activitySince(ctx, w.fleet.Now())
 	return a.run, err
 }

@@ -16,15 +16,15 @@ func (w *Watcher) TemporaryStatus(ctx context.Context, one *specs.Spec, fresh, l
 		return nil, err
 	}
 	began := w.fleet.Now()
-	views, err := w.look(ctx, []*specs.Spec{one}, fresh, looks)
+	views, err := w.observeSpecs(ctx, []*specs.Spec{one}, fresh, looks)
 	if err != nil {
 		return nil, err
 	}
-	return w.describe(ctx, set, views, began)
+	return w.buildStatus(ctx, set, views, began)
 }
 
-// selftest returns the state of hlctl selftest. It is nil if none runs, and none has left its Spec.
-func (w *Watcher) selftest(ctx context.Context, set *specs.Set) (s *controllerv1.SelftestStatus, err error) {
+// selftestStatus returns the state of hlctl selftest. It is nil if none runs, and none has left its Spec.
+func (w *Watcher) selftestStatus(ctx context.Context, set *specs.Set) (s *controllerv1.SelftestStatus, err error) {
 	holder, held, err := w.fleet.Store.SelftestLock.Holder(ctx)
 	switch left := set.Named(spec.SelftestName); {
 	case held:

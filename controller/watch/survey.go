@@ -34,14 +34,14 @@ type view struct {
 // Status returns the status of the fleet, and publishes it. With fresh, it observes the hosts now. With looks, it also
 // checks the guests from inside.
 func (w *Watcher) Status(ctx context.Context, fresh, looks bool) (*controllerv1.StatusResponse, error) {
-	_, s, err := w.survey(ctx, fresh, looks)
+	_, s, err := w.observeStatus(ctx, fresh, looks)
 	return s, err
 }
 
 // Latest returns the status that was published last, or nil before the first check. Nobody may change it.
 func (w *Watcher) Latest() *controllerv1.StatusResponse { return w.latest.Load() }
 
-func (w *Watcher) survey(ctx context.Context, fresh, looks bool) ([]view, *controllerv1.StatusResponse, error) {
+func (w *Watcher) observeStatus(ctx context.Context, fresh, looks bool) ([]view, *controllerv1.StatusResponse, error) {
 	set, err := w.fleet.Specs(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -52,16 +52,16 @@ func (w *Watcher) survey(ctx context.Context, fresh, looks bool) ([]view, *contr
 	if len(all) == 0 {
 		all = []*specs.Spec{set.Default}
 	}
-	views, err := w.look(ctx, all, fresh || w.fleet.Observer.HasUncheckedHosts(), looks)
+	views, err := w.observeSpecs(ctx, all, fresh || w.fleet.Observer.HasUncheckedHosts(), looks)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	s, err := w.describe(ctx, set, views, began)
+	s, err := w.buildStatus(ctx, set, views, began)
 	if err != nil {
 		return nil, nil, err
 	}
-	if s.Selftest, err = w.selftest(ctx, set); err != nil {
+	if s.Selftest, err = w.selftestStatus(ctx, set); err != nil {
 		return nil, nil, err
 	}
 
@@ -90,9 +90,9 @@ func (w *Watcher) storeOutcomes(ctx context.Context, views []view, ofUpdates boo
 	}
 }
 
-// look returns the view of each Spec. It checks them all at once, so that a guest which hangs delays the
+// observeSpecs returns the view of each Spec. It checks them all at once, so that a guest which hangs delays the
 // status only once.
-func (w *Watcher) look(ctx context.Context, all []*specs.Spec, fresh, looks bool) ([]view, error) {
+func (w *Watcher) observeSpecs(ctx context.Context, all []*specs.Spec, fresh, looks bool) ([]view, error) {
 	views := make([]view, len(all))
 	var g errgroup.Group
 	for i, one := range all {
@@ -111,9 +111,9 @@ func (w *Watcher) look(ctx context.Context, all []*specs.Spec, fresh, looks bool
 	return views, g.Wait()
 }
 
-// describe returns the status of the views. began is when their observation began.
-func (w *Watcher) describe(ctx context.Context, set *specs.Set, views []view, began time.Time) (*controllerv1.StatusResponse, error) {
-	runs, err := w.activity(ctx, began)
+// buildStatus returns the status of the views. began is when their observation began.
+func (w *Watcher) buildStatus(ctx context.Context, set *specs.Set, views []view, began time.Time) (*controllerv1.StatusResponse, error) {
+	runs, err := w.activitySince(ctx, began)
 	if err != nil {
 		return nil, err
 	}

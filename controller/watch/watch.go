@@ -100,7 +100,7 @@ func (w *Watcher) watchHosts(ctx context.Context) error {
 
 		looked = w.fleet.Now()
 		views, err := w.check(ctx)
-		if !w.remember(ctx, err) || views[0].spec.Complete == nil {
+		if !w.storeObservation(ctx, err) || views[0].spec.Complete == nil {
 			continue
 		}
 		for _, v := range views {
@@ -142,7 +142,7 @@ func (w *Watcher) Check(ctx context.Context) error {
 }
 
 func (w *Watcher) check(ctx context.Context) ([]view, error) {
-	views, s, err := w.survey(ctx, true, true)
+	views, s, err := w.observeStatus(ctx, true, true)
 	if err != nil {
 		return nil, err
 	}
@@ -194,7 +194,7 @@ func (w *Watcher) gossipChanges(alive map[string]bool) []string {
 // ObserveHosts observes the named hosts, or all hosts if names is nil, and stores what has changed.
 func (w *Watcher) ObserveHosts(ctx context.Context, names []string) {
 	if _, err := w.fleet.Specs(ctx); err != nil {
-		w.remember(ctx, err)
+		w.storeObservation(ctx, err)
 		return
 	}
 	w.observeKnown(ctx, names)
@@ -203,7 +203,7 @@ func (w *Watcher) ObserveHosts(ctx context.Context, names []string) {
 // observeKnown is ObserveHosts with the Specs as they were last read.
 func (w *Watcher) observeKnown(ctx context.Context, names []string) {
 	w.fleet.Observer.Observe(ctx, slices.DeleteFunc(w.fleet.Targets(ctx, nil), func(t fleet.Target) bool { return names != nil && !slices.Contains(names, t.Name) }))
-	if w.remember(ctx, nil) && w.hostsChanged() {
+	if w.storeObservation(ctx, nil) && w.hostsChanged() {
 		_, _ = w.Status(ctx, false, false) // it publishes the change; the next check reports an error
 	}
 }
@@ -214,9 +214,9 @@ func (w *Watcher) hostsChanged() bool {
 	return slices.ContainsFunc(w.Latest().GetHosts(), func(h *homelabv1.HostStatus) bool { return now[h.GetName()].State != h.GetState() })
 }
 
-// remember stores what an observation has changed, or logs its error. It reports whether the
+// storeObservation stores what an observation has changed, or logs its error. It reports whether the
 // observation is usable.
-func (w *Watcher) remember(ctx context.Context, observed error) bool {
+func (w *Watcher) storeObservation(ctx context.Context, observed error) bool {
 	err := observed
 	if err == nil {
 		err = errors.Join(w.fleet.ForgetRemoved(ctx), w.fleet.StoreHosts(ctx))

@@ -50,23 +50,23 @@ func (m *Metrics) StepEnded(a homelabv1.Action, r Result, took time.Duration) {
 	}
 }
 
-func gauge(name, help string, labels ...string) *prometheus.Desc {
+func newGaugeDesc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc(name, help, labels, nil)
 }
 
 var (
-	hostState     = gauge("homelab_host_state", "1 for the state that the host has, 0 for the others.", "host", "state")
-	hostSeen      = gauge("homelab_host_observation_timestamp_seconds", "When the host agent last reported the state of the host.", "host")
-	guestHealth   = gauge("homelab_guest_health", "1 for the health that the guest has, 0 for the others.", "guest", "host", "health")
+	hostState     = newGaugeDesc("homelab_host_state", "1 for the state that the host has, 0 for the others.", "host", "state")
+	hostSeen      = newGaugeDesc("homelab_host_observation_timestamp_seconds", "When the host agent last reported the state of the host.", "host")
+	guestHealth   = newGaugeDesc("homelab_guest_health", "1 for the health that the guest has, 0 for the others.", "guest", "host", "health")
 	guestPackages = newPackageGauges("homelab_guest_updates_pending", "homelab_guest_reboot_needed", "guest", "host")
 	hostPackages  = newPackageGauges("homelab_host_updates_pending", "homelab_host_reboot_needed", "host")
-	etcdFsync     = gauge("homelab_etcd_fsync_seconds", "The 99th percentile of etcd's fsync latency on the server, over about five minutes.", "guest", "host")
-	backupAge     = gauge("homelab_volume_backup_age_seconds", "Age of the newest Proxmox backup with the volume; +Inf if there is none, and absent if that is unknown.", "guest", "host", "claim", "volume")
+	etcdFsync     = newGaugeDesc("homelab_etcd_fsync_seconds", "The 99th percentile of etcd's fsync latency on the server, over about five minutes.", "guest", "host")
+	backupAge     = newGaugeDesc("homelab_volume_backup_age_seconds", "Age of the newest Proxmox backup with the volume; +Inf if there is none, and absent if that is unknown.", "guest", "host", "claim", "volume")
 	oldestCluster = clusterGauges()
 	laterClusters = clusterGauges("spec")
-	oneProblem    = gauge("homelab_problem", "1 for each problem that hlctl status lists.", "kind", "topic", "subject", "host", "severity", "cause")
-	problems      = gauge("homelab_problems", "Number of problems that are not caused by another problem.", "severity")
-	paused        = gauge("homelab_changes_paused", "1 while all changes are paused.")
+	oneProblem    = newGaugeDesc("homelab_problem", "1 for each problem that hlctl status lists.", "kind", "topic", "subject", "host", "severity", "cause")
+	problems      = newGaugeDesc("homelab_problems", "Number of problems that are not caused by another problem.", "severity")
+	paused        = newGaugeDesc("homelab_changes_paused", "1 while all changes are paused.")
 )
 
 // packageGauges describe the packages of a guest or of a host.
@@ -74,8 +74,8 @@ type packageGauges struct{ updates, reboot *prometheus.Desc }
 
 func newPackageGauges(updates, reboot string, labels ...string) packageGauges {
 	return packageGauges{
-		gauge(updates, "Number of packages that hlctl update would install, according to the machine's package lists.", labels...),
-		gauge(reboot, "1 if the machine needs a reboot to apply installed updates.", labels...),
+		newGaugeDesc(updates, "Number of packages that hlctl update would install, according to the machine's package lists.", labels...),
+		newGaugeDesc(reboot, "1 if the machine needs a reboot to apply installed updates.", labels...),
 	}
 }
 
@@ -93,8 +93,8 @@ type quorumGauges struct{ margin, voters *prometheus.Desc }
 // clusterGauges returns them with labels. The cluster of the oldest Spec has none, as before there were several Specs.
 func clusterGauges(labels ...string) quorumGauges {
 	return quorumGauges{
-		gauge("homelab_quorum_margin", "How many more etcd members may fail before the cluster stops; negative without quorum.", labels...),
-		gauge("homelab_etcd_voters", "Number of voting etcd members, healthy or not.", labels...),
+		newGaugeDesc("homelab_quorum_margin", "How many more etcd members may fail before the cluster stops; negative without quorum.", labels...),
+		newGaugeDesc("homelab_etcd_voters", "Number of voting etcd members, healthy or not.", labels...),
 	}
 }
 

@@ -35,7 +35,7 @@ func (c *Config) Check(f *config.File) {
 	}
 
 	f.Paths(&c.PasswordFile, &c.CA)
-	if u, err := c.address(); err != nil {
+	if u, err := c.brokerURL(); err != nil {
 		f.Errorf("mqtt.broker", "%v", err)
 	} else if c.CA != "" && u.Scheme != "mqtts" {
 		f.Errorf("mqtt.ca", "a CA needs TLS: begin mqtt.broker with mqtts://")
@@ -50,15 +50,15 @@ func (c *Config) Check(f *config.File) {
 
 // CheckFiles returns an error if one of the files cannot be used.
 func (c Config) CheckFiles() error {
-	_, err := c.options()
+	_, err := c.clientOptions()
 	return err
 }
 
 var defaultPorts = map[string]string{"mqtt": "1883", "mqtts": "8883"}
 
-// address returns the broker's URL with its port. The errors never quote the URL, because it may contain a
+// brokerURL returns the broker's URL with its port. The errors never quote the URL, because it may contain a
 // password.
-func (c Config) address() (*url.URL, error) {
+func (c Config) brokerURL() (*url.URL, error) {
 	u, err := url.Parse(c.Broker)
 	switch {
 	case err != nil || defaultPorts[u.Scheme] == "" || u.Hostname() == "":
@@ -69,9 +69,9 @@ func (c Config) address() (*url.URL, error) {
 	return &url.URL{Scheme: u.Scheme, Host: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), defaultPorts[u.Scheme]))}, nil
 }
 
-// options reads the files, and returns what a client needs to connect.
-func (c Config) options() (*mqtt.ClientOptions, error) {
-	u, err := c.address()
+// clientOptions reads the files, and returns what a client needs to connect.
+func (c Config) clientOptions() (*mqtt.ClientOptions, error) {
+	u, err := c.brokerURL()
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "mqtt.broker: %w", err)
 	}

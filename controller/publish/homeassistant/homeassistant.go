@@ -54,7 +54,7 @@ func New(cfg Config, fleet string, key mark.Key, status func() *controllerv1.Sta
 	if cfg.Broker == "" {
 		return nil, nil
 	}
-	options, err := cfg.options()
+	options, err := cfg.clientOptions()
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func (p *Publisher) Test(ctx context.Context) *controllerv1.NotificationResult {
 	result := &controllerv1.NotificationResult{Service: "mqtt"}
 	client := mqtt.NewClient(p.newOptions())
 	defer client.Disconnect(uint(disconnectTimeout.Milliseconds()))
-	if err := await(ctx, client.Connect()); err != nil {
+	if err := waitForToken(ctx, client.Connect()); err != nil {
 		result.Error = "mqtt: " + err.Error()
 	}
 	return result
@@ -133,17 +133,17 @@ func (p *Publisher) publish(ctx context.Context) error {
 		}
 	}
 
-	for _, m := range p.differences(p.topics.messages(status, time.Now())) {
-		if err := await(ctx, p.client.Publish(m.topic, atLeastOnce, true, m.payload)); err != nil {
+	for _, m := range p.messagesToPublish(p.topics.statusMessages(status, time.Now())) {
+		if err := waitForToken(ctx, p.client.Publish(m.topic, atLeastOnce, true, m.payload)); err != nil {
 			return fmt.Errorf("publish %s: %w", m.topic, err)
 		}
-		p.note(m)
+		p.recordRetained(m)
 	}
 	return nil
 }
 
-// differences returns the messages after which the broker retains exactly want.
-func (p *Publisher) differences(want []message) []message {
+// messagesToPublish returns the messages after which the broker retains exactly want.
+func (p *Publisher) messagesToPublish(want []message) []message {
 	p.mu.Lock()
 	left := maps.Clone(p.retained)
 	p.mu.Unlock()
@@ -160,8 +160,8 @@ func (p *Publisher) differences(want []message) []message {
 	return send
 }
 
-// note records that the broker has a message.
-func (p *Publisher) note(m message) {
+// recordRetained records that the broker has a message.
+func (p *Publisher) recordRetained(m message) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.retained[m.topic] = m.payload
@@ -175,15 +175,15 @@ func (p *Publisher) connect(ctx context.Context) error {
 	p.retained = make(map[string]string)
 	p.mu.Unlock()
 
-	p.client = mqtt.NewClient(p.newOptions().SetWill(p.topics.availability(), offline, atLeastOnce, true))
-	if err := await(ctx, p.client.Connect()); err != nil {
+	p.client = mqtt.NewClient(p.newOptions().SetWill(p.topics.availabilityTopic(), offline, atLeastOnce, true))
+	if err := waitForToken(ctx, p.client.Connect()); err != nil {
 		return err
 	}
 
-	ours := map[string]byte{p.topics.state("+"): 0, p.topics.config("+", "+"): 0}
-	return await(ctx, p.client.SubscribeMultiple(ours, func(_ mqtt.Client, got mqtt.Message) {
+	ours := map[string]byte{p.topics.stateTopic("+"): 0, p.topics.configTopic("+", "+"): 0}
+	return waitForToken(ctx, p.client.SubscribeMultiple(ours, func(_ mqtt.Client, got mqtt.Message) {
 		m := message{got.Topic(), string(got.Payload())}
-		p.note(m)
+		p.recordRetained(m)
 		// The message may belong to a guest that is gone, or be the last will of another controller.
 		if got.Retained() || m.payload == offline {
 			p.Refresh()
@@ -196,12 +196,12 @@ func (p *Publisher) disconnect() {
 	if p.client == nil {
 		return
 	}
-	p.client.Publish(p.topics.availability(), atLeastOnce, true, offline).WaitTimeout(disconnectTimeout)
+	p.client.Publish(p.topics.availabilityTopic(), atLeastOnce, true, offline).WaitTimeout(disconnectTimeout)
 	p.client.Disconnect(uint(disconnectTimeout.Milliseconds()))
 	p.client = nil
 }
 
-func await(ctx context.Context, t mqtt.Token) error {
+func waitForToken(ctx context.Context, t mqtt.Token) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, brokerTimeout, errors.New("the broker does not respond"))
 	defer cancel()
 	select {

@@ -63,11 +63,11 @@ func start(t *testing.T, cfg Config, key mark.Key, s *controllerv1.StatusRespons
 	running.Go(func() { _ = c.Run(ctx) })
 	c.stop = func() { cancel(); running.Wait() }
 	t.Cleanup(c.stop)
-	c.sees(s)
+	c.setStatus(s)
 	return c
 }
 
-func (c *controller) sees(s *controllerv1.StatusResponse) {
+func (c *controller) setStatus(s *controllerv1.StatusResponse) {
 	c.seen.Store(s)
 	c.Refresh()
 }
@@ -75,7 +75,7 @@ func (c *controller) sees(s *controllerv1.StatusResponse) {
 func TestOnlyWhatChangedIsPublished(t *testing.T) {
 	b := mqtttest.NewBroker(t, "")
 	c := start(t, Config{Broker: b.URL}, newKey(t), fleetOf("web", "db"))
-	b.Await(t, c.topics.availability(), online)
+	b.Await(t, c.topics.availabilityTopic(), online)
 	b.Await(t, "homeassistant/binary_sensor/"+c.topics.id+"/guest-db/config", strings.ReplaceAll(
 		`{"availability_topic":"homelab/ID/status",`+
 			`"device":{"identifiers":["ID_guest-db"],"manufacturer":"homelab","model":"VM","name":"db","via_device":"ID_host-pve1"},`+
@@ -85,46 +85,46 @@ func TestOnlyWhatChangedIsPublished(t *testing.T) {
 	ill := fleetOf("web", "db")
 	ill.Guests[1].Health = controllerv1.Health_HEALTH_UNWELL
 	ill.Guests[1].Reason = "k3s has failed\na line of its log"
-	c.sees(ill)
-	db := c.topics.state("guest-db")
+	c.setStatus(ill)
+	db := c.topics.stateTopic("guest-db")
 	const hangs = `{"state":"unwell","problem":"ON","reason":"db is unresponsive: k3s has failed","kind":"guest-hangs","severity":"critical","command":"hlctl plan","host":"pve1","vmid":201}`
-	if sent := b.Await(t, db, hangs); !slices.Equal(sent, []string{c.topics.state("fleet"), db}) {
+	if sent := b.Await(t, db, hangs); !slices.Equal(sent, []string{c.topics.stateTopic("fleet"), db}) {
 		t.Errorf("published: %q", sent)
 	}
 	c.stop()
-	b.Await(t, c.topics.availability(), offline)
+	b.Await(t, c.topics.availabilityTopic(), offline)
 }
 
-func TestAGuestThatLeftMeanwhileIsRemovedFromItsOwnFleetOnly(t *testing.T) {
+func TestGuestThatLeftMeanwhileIsRemovedFromItsOwnFleetOnly(t *testing.T) {
 	b := mqtttest.NewBroker(t, "")
 	key := newKey(t)
 	cfg := Config{Broker: b.URL}
 	ours := start(t, cfg, key, fleetOf("web", "db"))
 	other := start(t, cfg, newKey(t), fleetOf("db"))
 	for _, c := range []*controller{ours, other} {
-		b.Await(t, c.topics.availability(), online)
+		b.Await(t, c.topics.availabilityTopic(), online)
 		c.stop()
 	}
 	start(t, cfg, key, fleetOf("web"))
-	for _, topic := range []string{ours.topics.config("sensor", "guest-db"), ours.topics.config("binary_sensor", "guest-db"), ours.topics.state("guest-db")} {
+	for _, topic := range []string{ours.topics.configTopic("sensor", "guest-db"), ours.topics.configTopic("binary_sensor", "guest-db"), ours.topics.stateTopic("guest-db")} {
 		b.Await(t, topic, "")
 	}
-	b.Await(t, ours.topics.state("guest-web"), healthy)
-	b.Await(t, other.topics.state("guest-db"), healthy)
+	b.Await(t, ours.topics.stateTopic("guest-web"), healthy)
+	b.Await(t, other.topics.stateTopic("guest-db"), healthy)
 }
 
-func TestTheFleetStaysOnlineWhenOneOfTwoControllersEnds(t *testing.T) {
+func TestFleetStaysOnlineWhenOneOfTwoControllersEnds(t *testing.T) {
 	b := mqtttest.NewBroker(t, "")
 	key := newKey(t)
 	first := start(t, Config{Broker: b.URL}, key, fleetOf())
-	b.Await(t, first.topics.availability(), online)
+	b.Await(t, first.topics.availabilityTopic(), online)
 	second := start(t, Config{Broker: b.URL}, key, fleetOf("web"))
-	b.Await(t, second.topics.state("guest-web"), healthy)
+	b.Await(t, second.topics.stateTopic("guest-web"), healthy)
 	first.stop()
-	b.Await(t, second.topics.availability(), online)
+	b.Await(t, second.topics.availabilityTopic(), online)
 }
 
-func TestThePasswordIsTested(t *testing.T) {
+func TestPasswordIsTested(t *testing.T) {
 	b := mqtttest.NewBroker(t, rand.Text())
 	for saved, want := range map[string]string{"\ufeff" + b.Password + "\r\n": "", rand.Text(): "mqtt: not Authorized"} {
 		file := filepath.Join(t.TempDir(), "password")
@@ -147,7 +147,7 @@ func TestOnlyAnOutageTurnsTheSensorOfADeviceOn(t *testing.T) {
 	f.Host(3).Spare = true
 
 	got := map[string]string{}
-	for _, m := range (topics{id: "x"}).messages(f.Status, time.Now()) {
+	for _, m := range (topics{id: "x"}).statusMessages(f.Status, time.Now()) {
 		var d device
 		if name, ok := strings.CutPrefix(m.topic, "homelab/x/"); ok && json.Unmarshal([]byte(m.payload), &d) == nil {
 			got[name] = strings.TrimSpace(d.State + " " + d.Problem + " " + string(d.Kind))
@@ -166,7 +166,7 @@ func TestOnlyAnOutageTurnsTheSensorOfADeviceOn(t *testing.T) {
 	}
 }
 
-func TestAWrongConfigurationSaysWhatToWrite(t *testing.T) {
+func TestInvalidConfigSaysWhatToWrite(t *testing.T) {
 	for text, want := range map[string]string{
 		`{broker: "192.0.2.20:1883"}`:                         "like mqtt://192.0.2.20",
 		`{username: homelab}`:                                 "like mqtt://192.0.2.20",

@@ -17,14 +17,14 @@ type topics struct {
 	id        string // unique to the fleet
 }
 
-func (t topics) state(name string) string { return "homelab/" + t.id + "/" + name }
+func (t topics) stateTopic(name string) string { return "homelab/" + t.id + "/" + name }
 
-func (t topics) config(component, object string) string {
+func (t topics) configTopic(component, object string) string {
 	return t.discovery + "/" + component + "/" + t.id + "/" + object + "/config"
 }
 
-// availability returns the topic that says online while a controller is connected.
-func (t topics) availability() string { return t.state("status") }
+// availabilityTopic returns the topic that says online while a controller is connected.
+func (t topics) availabilityTopic() string { return t.stateTopic("status") }
 
 // device is a host, a guest, the cluster or the fleet. Its exported fields are its state, and the attributes of its
 // sensor.
@@ -51,9 +51,9 @@ const (
 	notKnown = "None"
 )
 
-// with returns the device with the first of its problems, which is the worst. Automations take the binary sensor for an
+// withWorstProblem returns the device with the first of its problems, which is the worst. Automations take the binary sensor for an
 // outage, so a warning leaves it off.
-func (d device) with(problems problem.List) device {
+func (d device) withWorstProblem(problems problem.List) device {
 	d.Problem = off
 	if len(problems) == 0 {
 		return d
@@ -91,7 +91,7 @@ func guestDevice(g *controllerv1.GuestStatus) device {
 }
 
 func clusterDevice(fleet string, c *controllerv1.ClusterStatus, problems problem.List) device {
-	d := device{key: "cluster", name: fleet + " cluster", model: "k3s cluster", State: "unknown"}.with(problems)
+	d := device{key: "cluster", name: fleet + " cluster", model: "k3s cluster", State: "unknown"}.withWorstProblem(problems)
 	switch {
 	case problems.NoQuorum():
 		d.State = "no-quorum"
@@ -107,7 +107,7 @@ func clusterDevice(fleet string, c *controllerv1.ClusterStatus, problems problem
 // fleetDevice has the worst severity as its state, and the first problem that hlctl status lists. Its binary
 // sensor is on for a warning too.
 func fleetDevice(fleet string, problems problem.List) device {
-	d := device{key: "fleet", name: fleet, model: "homelab fleet", State: problems.Worst().String()}.with(problems)
+	d := device{key: "fleet", name: fleet, model: "homelab fleet", State: problems.Worst().String()}.withWorstProblem(problems)
 	if problems.Worst() > problem.Info {
 		d.Problem = on
 	}
@@ -117,22 +117,22 @@ func fleetDevice(fleet string, problems problem.List) device {
 // message is a retained message. An empty payload removes it from the broker.
 type message struct{ topic, payload string }
 
-// messages returns all retained messages for a status. Hosts come before their guests, which refer to them. The
+// statusMessages returns all retained messages for a status. Hosts come before their guests, which refer to them. The
 // availability comes last, so that Home Assistant does not take an old state for the present one.
-func (t topics) messages(s *controllerv1.StatusResponse, now time.Time) []message {
+func (t topics) statusMessages(s *controllerv1.StatusResponse, now time.Time) []message {
 	problems := problem.Of(s, now)
 	ofHost, ofGuest := problems.Index()
 
-	all := t.describe(fleetDevice(t.fleet, problems))
+	all := t.deviceMessages(fleetDevice(t.fleet, problems))
 	for _, h := range s.GetHosts() {
 		if !h.GetSpare() {
-			d := hostDevice(h).with(ofHost[h.GetName()])
-			all = append(all, t.describe(d)...)
+			d := hostDevice(h).withWorstProblem(ofHost[h.GetName()])
+			all = append(all, t.deviceMessages(d)...)
 		}
 	}
 	for _, g := range problem.AllGuests(s) {
-		d := guestDevice(g).with(ofGuest[g.GetName()])
-		all = append(all, t.describe(d)...)
+		d := guestDevice(g).withWorstProblem(ofGuest[g.GetName()])
+		all = append(all, t.deviceMessages(d)...)
 	}
 
 	for _, one := range problem.Specs(s) {
@@ -144,14 +144,14 @@ func (t topics) messages(s *controllerv1.StatusResponse, now time.Time) []messag
 			d.key = d.key + "-" + label
 			d.name = label + " cluster"
 		}
-		all = append(all, t.describe(d)...)
+		all = append(all, t.deviceMessages(d)...)
 	}
 
-	return append(all, message{t.availability(), online})
+	return append(all, message{t.availabilityTopic(), online})
 }
 
-// describe returns the state of a device, and the configurations of its two entities.
-func (t topics) describe(d device) []message {
+// deviceMessages returns the state of a device, and the configurations of its two entities.
+func (t topics) deviceMessages(d device) []message {
 	type object = map[string]any
 	about := object{"identifiers": []string{t.id + "_" + d.key}, "name": d.name, "model": d.model, "manufacturer": "homelab"}
 	if d.parent != "" {
@@ -161,20 +161,20 @@ func (t topics) describe(d device) []message {
 	entity := func(component, field string, config object) message {
 		config["unique_id"] = t.id + "_" + d.key + "_" + field
 		config["device"] = about
-		config["availability_topic"] = t.availability()
-		config["state_topic"] = t.state(d.key)
+		config["availability_topic"] = t.availabilityTopic()
+		config["state_topic"] = t.stateTopic(d.key)
 		config["value_template"] = "{{ value_json." + field + " }}"
-		return message{t.config(component, d.key), encode(config)}
+		return message{t.configTopic(component, d.key), encodeJSON(config)}
 	}
 
 	return []message{
-		{t.state(d.key), encode(d)},
-		entity("sensor", "state", object{"name": "State", "icon": "mdi:server", "json_attributes_topic": t.state(d.key)}),
+		{t.stateTopic(d.key), encodeJSON(d)},
+		entity("sensor", "state", object{"name": "State", "icon": "mdi:server", "json_attributes_topic": t.stateTopic(d.key)}),
 		entity("binary_sensor", "problem", object{"name": "Problem", "device_class": "problem"}),
 	}
 }
 
-func encode(v any) string {
+func encodeJSON(v any) string {
 	text, _ := json.Marshal(v) // strings and numbers cannot fail
 	return string(text)
 }

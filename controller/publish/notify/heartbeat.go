@@ -54,13 +54,13 @@ func NewHeartbeat(cfg Config, log *slog.Logger, background func(func(context.Con
 
 // Beat starts a request if one is due. Call it after each successful observation.
 func (h *Heartbeat) Beat(now time.Time) {
-	if h != nil && h.claim(now) {
-		h.background(func(ctx context.Context) { h.record(h.request(ctx)) })
+	if h != nil && h.claimIfDue(now) {
+		h.background(func(ctx context.Context) { h.recordResult(h.requestURL(ctx)) })
 	}
 }
 
-// claim reports whether a request is due, and notes its time. A clock that was set back delays none.
-func (h *Heartbeat) claim(now time.Time) bool {
+// claimIfDue reports whether a request is due, and notes its time. A clock that was set back delays none.
+func (h *Heartbeat) claimIfDue(now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if now.Sub(h.last).Abs() < beatPause {
@@ -86,15 +86,15 @@ func (h *Heartbeat) Failed() string {
 // Test requests the URL now.
 func (h *Heartbeat) Test(ctx context.Context) *controllerv1.NotificationResult {
 	result := &controllerv1.NotificationResult{Service: h.to.kind}
-	err := h.request(ctx)
-	h.record(err)
+	err := h.requestURL(ctx)
+	h.recordResult(err)
 	if err != nil {
 		result.Error = h.to.kind + ": " + err.Error()
 	}
 	return result
 }
 
-func (h *Heartbeat) record(err error) {
+func (h *Heartbeat) recordResult(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.failure = err
@@ -108,8 +108,8 @@ func (h *Heartbeat) record(err error) {
 	}
 }
 
-// request requests the URL. Its error has no part of the URL, and nothing of the answer's text, which may repeat the URL.
-func (h *Heartbeat) request(ctx context.Context) error {
+// requestURL requests the URL. Its error has no part of the URL, and nothing of the answer's text, which may repeat the URL.
+func (h *Heartbeat) requestURL(ctx context.Context) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, h.to.url, nil)
 	if err != nil {
 		return errHeartbeatURL

@@ -27,7 +27,7 @@ func heartbeatTo(t *testing.T, answer http.HandlerFunc) (*Heartbeat, *strings.Bu
 	return h, log
 }
 
-func TestTheHeartbeatComesOnceAMinuteWhateverTheClockDoes(t *testing.T) {
+func TestHeartbeatComesOnceAMinuteWhateverTheClockDoes(t *testing.T) {
 	var beats atomic.Int32
 	h, _ := heartbeatTo(t, func(http.ResponseWriter, *http.Request) { beats.Add(1) })
 	for _, c := range []struct{ second, beats int32 }{{0, 1}, {30, 1}, {60, 2}, {70, 2}, {-3600, 3}} {
@@ -38,7 +38,7 @@ func TestTheHeartbeatComesOnceAMinuteWhateverTheClockDoes(t *testing.T) {
 	}
 }
 
-func TestAFailingHeartbeatIsReportedWithoutItsURL(t *testing.T) {
+func TestFailingHeartbeatIsReportedWithoutItsURL(t *testing.T) {
 	for name, fail := range map[string]http.HandlerFunc{
 		"not found":     func(w http.ResponseWriter, r *http.Request) { http.Error(w, r.URL.String(), http.StatusNotFound) },
 		"login page":    func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/login", http.StatusFound) },
@@ -81,7 +81,7 @@ func TestAFailingHeartbeatIsReportedWithoutItsURL(t *testing.T) {
 	}
 }
 
-func TestAWrongHeartbeatIsRefusedWithoutItsURL(t *testing.T) {
+func TestWrongHeartbeatIsRefusedWithoutItsURL(t *testing.T) {
 	for _, text := range []string{
 		"heartbeat: 127.0.0.1/s3cret", "heartbeat: http://127.0.0.1/s3cret%", "heartbeatFile: http://127.0.0.1/s3cret",
 		"heartbeat: http://127.0.0.1/s3cret\nheartbeatFile: a",

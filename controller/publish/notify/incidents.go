@@ -37,9 +37,9 @@ func keyOf(topic problem.Topic, name string) string {
 
 func incidentKey(p problem.Problem) string { return keyOf(p.Kind.Info().Topic, p.Subject.Name) }
 
-// compare returns the incidents that begin, change or end. Only a root begins one. A problem of any severity keeps
+// incidentChanges returns the incidents that begin, change or end. Only a root begins one. A problem of any severity keeps
 // its incident open: a guest that is being repaired is not healthy yet.
-func compare(open map[string]store.Incident, s *controllerv1.StatusResponse, problems problem.List, at time.Time) []change {
+func incidentChanges(open map[string]store.Incident, s *controllerv1.StatusResponse, problems problem.List, at time.Time) []change {
 	var changes []change
 	present := map[string]bool{}
 	for _, p := range problems {
@@ -62,7 +62,7 @@ func compare(open map[string]store.Incident, s *controllerv1.StatusResponse, pro
 
 		next := newIncident(e.Problem, cmp.Or(was.Since, since))
 		next.Kinds = append(slices.Clone(was.Kinds), string(e.Kind))
-		changes = append(changes, change{key: incidentKey(e.Problem), now: next, text: announcement(e)})
+		changes = append(changes, change{key: incidentKey(e.Problem), now: next, text: problemText(e)})
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(open)) {
@@ -74,7 +74,7 @@ func compare(open map[string]store.Incident, s *controllerv1.StatusResponse, pro
 			was.Resolved = at
 			changes = append(changes, change{key: key, now: was})
 		case at.Sub(was.Resolved) >= settle:
-			changes = append(changes, ending(key, was, resolution(key, was, s), was.Resolved))
+			changes = append(changes, incidentEnd(key, was, resolvedText(key, was, s), was.Resolved))
 		}
 	}
 	return changes
@@ -102,12 +102,12 @@ func newIncident(p problem.Problem, since time.Time) store.Incident {
 	return i
 }
 
-func ending(key string, was store.Incident, text string, at time.Time) change {
+func incidentEnd(key string, was store.Incident, text string, at time.Time) change {
 	return change{key: key, now: was, ends: true, text: fmt.Sprintf("%s, after %s", text, human.Span(at.Sub(was.Since)))}
 }
 
-// announcement returns the notification of a problem: what it is, what follows from it, and what to type.
-func announcement(e problem.Entry) string {
+// problemText returns the notification of a problem: what it is, what follows from it, and what to type.
+func problemText(e problem.Entry) string {
 	lines := []string{e.Text()}
 	for _, p := range e.Below {
 		lines = append(lines, "- "+p.Text())
@@ -118,8 +118,8 @@ func announcement(e problem.Entry) string {
 	return strings.Join(append(lines, fmt.Sprintf("(%s, %s)", e.Severity, e.Kind)), "\n")
 }
 
-// resolution says that an incident is over.
-func resolution(key string, was store.Incident, s *controllerv1.StatusResponse) string {
+// resolvedText says that an incident is over.
+func resolvedText(key string, was store.Incident, s *controllerv1.StatusResponse) string {
 	topic, name, _ := strings.Cut(key, " ")
 	switch problem.Topic(topic) {
 	case problem.TopicHost:

@@ -128,7 +128,7 @@ func TestWhichIncidentsBeginAndEnd(t *testing.T) {
 			f.Seen()
 
 			var got []string
-			for _, ch := range compare(c.open, f.Status, problem.Of(f.Status, noon), noon) {
+			for _, ch := range incidentChanges(c.open, f.Status, problem.Of(f.Status, noon), noon) {
 				switch {
 				case ch.ends:
 					got = append(got, "-"+ch.text)
@@ -145,7 +145,7 @@ func TestWhichIncidentsBeginAndEnd(t *testing.T) {
 	}
 }
 
-func TestAFailedRunIsOverWithTheNextGoodOne(t *testing.T) {
+func TestFailedRunIsResolvedByNextSuccess(t *testing.T) {
 	run := func(state string, failed int32) *controllerv1.RunRecord {
 		return &controllerv1.RunRecord{Run: 7, By: "admin@laptop", State: state, Summary: &homelabv1.Summary{Done: 2, Failed: failed}}
 	}

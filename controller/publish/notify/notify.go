@@ -69,26 +69,28 @@ func New(cfg Config) (*Notifier, error) {
 func (n *Notifier) Observed(ctx context.Context, st Notices, s *controllerv1.StatusResponse) {
 	if n != nil {
 		problems := problem.Of(s, n.Now())
-		n.update(ctx, st, func(open map[string]store.Incident, at time.Time) []change { return compare(open, s, problems, at) })
+		n.updateIncidents(ctx, st, func(open map[string]store.Incident, at time.Time) []change {
+			return incidentChanges(open, s, problems, at)
+		})
 	}
 }
 
 // RunEnded reports a failed run, and the next run that succeeds.
 func (n *Notifier) RunEnded(ctx context.Context, st Notices, r *controllerv1.RunRecord) {
 	if n != nil {
-		n.update(ctx, st, func(open map[string]store.Incident, at time.Time) []change { return afterRun(open, r, at) })
+		n.updateIncidents(ctx, st, func(open map[string]store.Incident, at time.Time) []change { return afterRun(open, r, at) })
 	}
 }
 
-// update stores the incidents that begin and end, and sends the notices that are due. It uses the store only if
+// updateIncidents stores the incidents that begin and end, and sends the notices that are due. It uses the store only if
 // something has changed.
-func (n *Notifier) update(ctx context.Context, st Notices, changes func(open map[string]store.Incident, at time.Time) []change) {
+func (n *Notifier) updateIncidents(ctx context.Context, st Notices, changes func(open map[string]store.Incident, at time.Time) []change) {
 	at := n.Now()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
 	if n.last == nil || len(changes(n.last.Open, at)) > 0 {
-		last, err := st.Change(ctx, func(s *store.Notices) { n.apply(s, changes(s.Open, at), at) })
+		last, err := st.Change(ctx, func(s *store.Notices) { n.applyChanges(s, changes(s.Open, at), at) })
 		if err != nil {
 			n.Log.Warn("notifications not stored", "error", err)
 			return
@@ -96,16 +98,16 @@ func (n *Notifier) update(ctx context.Context, st Notices, changes func(open map
 		n.last = &last
 	}
 
-	if len(n.due(*n.last, at)) > 0 && n.sending.CompareAndSwap(false, true) {
+	if len(n.dueNotices(*n.last, at)) > 0 && n.sending.CompareAndSwap(false, true) {
 		n.Go(func(ctx context.Context) {
 			defer n.sending.Store(false)
-			n.deliver(ctx, st)
+			n.sendDueNotices(ctx, st)
 		})
 	}
 }
 
-// apply records the changes, and queues a notice for each service.
-func (n *Notifier) apply(s *store.Notices, changes []change, at time.Time) {
+// applyChanges records the changes, and queues a notice for each service.
+func (n *Notifier) applyChanges(s *store.Notices, changes []change, at time.Time) {
 	for _, c := range changes {
 		s.Open[c.key] = c.now
 		if c.ends {
@@ -124,8 +126,8 @@ func (n *Notifier) apply(s *store.Notices, changes []change, at time.Time) {
 	s.Queue = s.Queue[max(0, len(s.Queue)-maxQueued):]
 }
 
-// due returns the notices that can be sent to our services now.
-func (n *Notifier) due(s store.Notices, at time.Time) []store.Notice {
+// dueNotices returns the notices that can be sent to our services now.
+func (n *Notifier) dueNotices(s store.Notices, at time.Time) []store.Notice {
 	var list []store.Notice
 	for _, q := range s.Queue {
 		ours := slices.ContainsFunc(n.services, func(to service) bool { return to.id == q.To })
@@ -136,12 +138,12 @@ func (n *Notifier) due(s store.Notices, at time.Time) []store.Notice {
 	return list
 }
 
-// deliver sends the notices that are due. It reserves their services, so that other controllers do not send to them
+// sendDueNotices sends the notices that are due. It reserves their services, so that other controllers do not send to them
 // meanwhile.
-func (n *Notifier) deliver(ctx context.Context, st Notices) {
+func (n *Notifier) sendDueNotices(ctx context.Context, st Notices) {
 	var mine []store.Notice
-	reserved := n.change(ctx, st, func(s *store.Notices) {
-		mine = n.due(*s, n.Now())
+	reserved := n.changeNotices(ctx, st, func(s *store.Notices) {
+		mine = n.dueNotices(*s, n.Now())
 		for _, q := range mine {
 			s.BlockedUntil[q.To] = n.Now().Add(claimTime)
 		}
@@ -166,7 +168,7 @@ func (n *Notifier) deliver(ctx context.Context, st Notices) {
 		sent[q.ID] = true
 	}
 
-	n.change(context.WithoutCancel(ctx), st, func(s *store.Notices) {
+	n.changeNotices(context.WithoutCancel(ctx), st, func(s *store.Notices) {
 		s.Queue = slices.DeleteFunc(s.Queue, func(q store.Notice) bool { return sent[q.ID] })
 		for _, q := range mine {
 			delete(s.BlockedUntil, q.To)
@@ -177,7 +179,7 @@ func (n *Notifier) deliver(ctx context.Context, st Notices) {
 	})
 }
 
-func (n *Notifier) change(ctx context.Context, st Notices, change func(*store.Notices)) bool {
+func (n *Notifier) changeNotices(ctx context.Context, st Notices, change func(*store.Notices)) bool {
 	last, err := st.Change(ctx, change)
 	if err != nil {
 		n.Log.Warn("notifications not stored", "error", err)

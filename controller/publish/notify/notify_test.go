@@ -52,7 +52,7 @@ func (r *receiver) setDown(down bool) {
 	r.down = down
 }
 
-func (r *receiver) took() []string {
+func (r *receiver) received() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.got)
@@ -101,8 +101,8 @@ func newRig(t *testing.T, st *memory, cfg Config) *rig {
 	return r
 }
 
-// look simulates an observation by the controller after some time, and sends the resulting notifications.
-func (r *rig) look(t *testing.T, after time.Duration, crashed ...int) {
+// observeAfter simulates an observation by the controller after some time, and sends the resulting notifications.
+func (r *rig) observeAfter(t *testing.T, after time.Duration, crashed ...int) {
 	t.Helper()
 	r.now = r.now.Add(after)
 	f := problemtest.Healthy(r.now)
@@ -118,9 +118,9 @@ func (r *rig) look(t *testing.T, after time.Duration, crashed ...int) {
 
 const began = "home: k3s-2 is stopped: crashed, or shut down from inside the VM"
 
-func took(t *testing.T, r *receiver, want ...string) {
+func mustHaveReceived(t *testing.T, r *receiver, want ...string) {
 	t.Helper()
-	if got := r.took(); !slices.Equal(got, want) {
+	if got := r.received(); !slices.Equal(got, want) {
 		t.Fatalf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
@@ -137,34 +137,34 @@ func TestEachIncidentGivesOneNotificationAndOneWhenItIsOver(t *testing.T) {
 	cfg := Config{URLs: []string{ntfy(t, r)}}
 	st := new(memory)
 	n := newRig(t, st, cfg)
-	n.look(t, 0)
-	took(t, r)
+	n.observeAfter(t, 0)
+	mustHaveReceived(t, r)
 
 	changes := st.changes
 	for range 10 {
-		n.look(t, 30*time.Second)
+		n.observeAfter(t, 30*time.Second)
 	}
 	if st.changes != changes {
 		t.Errorf("the store was written %d times for nothing", st.changes-changes)
 	}
 
-	n.look(t, 30*time.Second, 2)
-	n.look(t, 10*time.Second, 2)
-	took(t, r, began)
+	n.observeAfter(t, 30*time.Second, 2)
+	n.observeAfter(t, 10*time.Second, 2)
+	mustHaveReceived(t, r, began)
 
 	second := newRig(t, st, cfg) // another controller, or this one after a restart
 	second.now = n.now
-	second.look(t, time.Minute, 2)
-	took(t, r, began)
+	second.observeAfter(t, time.Minute, 2)
+	mustHaveReceived(t, r, began)
 
-	n.look(t, 4*time.Minute)
-	second.look(t, 4*time.Minute, 2) // it cannot reach the guest
-	n.look(t, 30*time.Second)
-	took(t, r, began)
+	n.observeAfter(t, 4*time.Minute)
+	second.observeAfter(t, 4*time.Minute, 2) // it cannot reach the guest
+	n.observeAfter(t, 30*time.Second)
+	mustHaveReceived(t, r, began)
 
-	n.look(t, settle)
-	second.look(t, 2*time.Minute)
-	took(t, r, began, "home: Guest k3s-2 is healthy again, after 4 min")
+	n.observeAfter(t, settle)
+	second.observeAfter(t, 2*time.Minute)
+	mustHaveReceived(t, r, began, "home: Guest k3s-2 is healthy again, after 4 min")
 	if len(st.notices.Queue)+len(st.notices.Open)+len(st.notices.BlockedUntil) != 0 {
 		t.Errorf("left over: %+v", st.notices)
 	}
@@ -174,9 +174,9 @@ func TestFailedNotificationsAreSentLaterOnceAndInOrder(t *testing.T) {
 	r := &receiver{down: true}
 	st := new(memory)
 	n := newRig(t, st, Config{URLs: []string{ntfy(t, r)}})
-	n.look(t, 0, 2)
-	n.look(t, 10*time.Second)
-	n.look(t, settle)
+	n.observeAfter(t, 0, 2)
+	n.observeAfter(t, 10*time.Second)
+	n.observeAfter(t, settle)
 	if len(st.notices.Queue) != 2 {
 		t.Fatalf("notices = %+v, want 2 in the queue", st.notices)
 	}
@@ -185,26 +185,26 @@ func TestFailedNotificationsAreSentLaterOnceAndInOrder(t *testing.T) {
 	}
 
 	r.setDown(false)
-	n.look(t, time.Second)
-	took(t, r) // it was asked a moment ago
-	n.look(t, retryDelay)
-	n.look(t, retryDelay)
-	took(t, r, began, "home: Guest k3s-2 is healthy again, after 10 s")
+	n.observeAfter(t, time.Second)
+	mustHaveReceived(t, r) // it was asked a moment ago
+	n.observeAfter(t, retryDelay)
+	n.observeAfter(t, retryDelay)
+	mustHaveReceived(t, r, began, "home: Guest k3s-2 is healthy again, after 10 s")
 }
 
 func TestQuietHoursDelayAllButALostQuorum(t *testing.T) {
 	r := new(receiver)
 	n := newRig(t, new(memory), Config{URLs: []string{ntfy(t, r)}, Quiet: "12:00-13:00"}) // it is noon
-	n.look(t, 0, 2)
-	took(t, r)
-	n.look(t, time.Minute, 1, 2)
+	n.observeAfter(t, 0, 2)
+	mustHaveReceived(t, r)
+	n.observeAfter(t, time.Minute, 1, 2)
 	lost := "home: Kubernetes is down: etcd quorum needs 2 of 3 servers, but has 1"
-	took(t, r, lost)
-	n.look(t, time.Hour, 1, 2)
-	took(t, r, lost, began)
+	mustHaveReceived(t, r, lost)
+	n.observeAfter(t, time.Hour, 1, 2)
+	mustHaveReceived(t, r, lost, began)
 }
 
-func TestATestSaysWhichServiceDoesNotWork(t *testing.T) {
+func TestNotificationTestNamesFailingService(t *testing.T) {
 	up := new(receiver)
 	down := &receiver{down: true}
 	n := newRig(t, new(memory), Config{URLs: []string{ntfy(t, up), ntfy(t, down)}})
@@ -218,7 +218,7 @@ func TestATestSaysWhichServiceDoesNotWork(t *testing.T) {
 	if !strings.Contains(results[1].GetError(), "503") {
 		t.Errorf("results[1].Error = %q, want it to contain %q", results[1].GetError(), "503")
 	}
-	took(t, up, "home: This is a test notification.")
+	mustHaveReceived(t, up, "home: This is a test notification.")
 }
 
 // Nothing of a URL may be in a log: the library puts URLs into its errors, and a token can be anywhere.
@@ -248,7 +248,7 @@ func TestErrorsContainNoSecrets(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, parts, _ := strings.Cut(u, "://")
-		wantNoSecret(t, s.mask(fmt.Errorf("post https://api.example.org/bot%s/send: %q is refused", "110201543:hunter2", strings.FieldsFunc(parts, func(r rune) bool { return r == '@' || r == '=' }))))
+		wantNoSecret(t, s.redactError(fmt.Errorf("post https://api.example.org/bot%s/send: %q is refused", "110201543:hunter2", strings.FieldsFunc(parts, func(r rune) bool { return r == '@' || r == '=' }))))
 	}
 }
 
@@ -259,7 +259,7 @@ func wantNoSecret(t *testing.T, err error) {
 	}
 }
 
-func TestAConfigurationThatCannotWork(t *testing.T) {
+func TestInvalidConfig(t *testing.T) {
 	for text, want := range map[string]string{
 		`notify: {urls: ["pigeon://hunter2@loft"]}`:               `c.yaml:1: notify.urls: entry 1: unknown service "pigeon"`,
 		"notify:\n  urls:\n  - hunter2":                           "c.yaml:2: notify.urls: entry 1: the URL must have the form SERVICE://",

@@ -39,17 +39,17 @@ func newService(text string) (service, error) {
 func (s service) send(text string) error {
 	sender, err := shoutrrr.CreateSender(s.url)
 	if err != nil {
-		return s.mask(err)
+		return s.redactError(err)
 	}
 	for _, err := range sender.Send(text, nil) {
 		if err != nil {
-			return s.mask(err)
+			return s.redactError(err)
 		}
 	}
 	return nil
 }
 
-func (s service) mask(err error) error { return fmt.Errorf("%s: %s", s.kind, s.withoutURL(err)) }
+func (s service) redactError(err error) error { return fmt.Errorf("%s: %s", s.kind, s.withoutURL(err)) }
 
 // withoutURL removes every part of the URL from an error. Any part may be a secret, even the host.
 func (s service) withoutURL(err error) string {

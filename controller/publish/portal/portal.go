@@ -194,24 +194,24 @@ func (p *Portal) siteOf(s store.Session) (http.Handler, error) {
 // ends.
 func (p *Portal) closeEnded(ctx context.Context) error {
 	defer func() {
-		for _, id := range p.ids() {
-			p.end(id)
+		for _, id := range p.openSessionIDs() {
+			p.closeSessionPages(id)
 		}
 	}()
 
 	for sleep.For(ctx, checkEvery) {
-		for _, id := range p.ids() {
+		for _, id := range p.openSessionIDs() {
 			s, err := p.table.Get(ctx, id)
 			expired := err == nil && !p.now().Before(s.Expires)
 			if expired || errors.Is(err, errdefs.ErrNotFound) {
-				p.end(id)
+				p.closeSessionPages(id)
 			}
 		}
 	}
 	return nil
 }
 
-func (p *Portal) ids() []string {
+func (p *Portal) openSessionIDs() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var ids []string
@@ -221,8 +221,8 @@ func (p *Portal) ids() []string {
 	return ids
 }
 
-// end closes the open pages of a session. The runs that they started begin no new step.
-func (p *Portal) end(id string) {
+// closeSessionPages closes the open pages of a session. The runs that they started begin no new step.
+func (p *Portal) closeSessionPages(id string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if open := p.open[id]; open != nil {

@@ -50,7 +50,7 @@ type browser struct {
 	base string
 }
 
-func (b *browser) ask(method, address string, form url.Values) (code int, text string) {
+func (b *browser) request(method, address string, form url.Values) (code int, text string) {
 	b.t.Helper()
 	if strings.HasPrefix(address, "/") {
 		address = b.base + address
@@ -72,7 +72,7 @@ func (b *browser) ask(method, address string, form url.Values) (code int, text s
 	return resp.StatusCode, string(body)
 }
 
-func TestABrowserWithALinkHasAccessUntilItIsRevoked(t *testing.T) {
+func TestBrowserWithALinkHasAccessUntilItIsRevoked(t *testing.T) {
 	f := fleettest.New(t)
 	creds := f.Creds("controller-1")
 	log := slog.New(slog.DiscardHandler)
@@ -116,42 +116,42 @@ func TestABrowserWithALinkHasAccessUntilItIsRevoked(t *testing.T) {
 
 	link := invite(pki.RoleAdmin)
 	phone := open()
-	code, text := phone.ask(http.MethodGet, "/", nil)
+	code, text := phone.request(http.MethodGet, "/", nil)
 	expect("without a session", code, http.StatusForbidden, text, "ask an admin for a link")
 	for range 2 {
-		code, text = phone.ask(http.MethodGet, link.GetUrl(), nil)
+		code, text = phone.request(http.MethodGet, link.GetUrl(), nil)
 		expect("a look at the link", code, http.StatusOK, text, "Open the dashboard")
 	}
 
-	code, text = phone.ask(http.MethodPost, link.GetUrl(), nil)
+	code, text = phone.request(http.MethodPost, link.GetUrl(), nil)
 	expect("the link", code, http.StatusOK, text, "admin@web-phone")
-	code, text = open().ask(http.MethodPost, link.GetUrl(), nil)
+	code, text = open().request(http.MethodPost, link.GetUrl(), nil)
 	expect("the link again", code, http.StatusForbidden, text, "works once")
 
-	code, text = phone.ask(http.MethodPost, "/pause", nil)
+	code, text = phone.request(http.MethodPost, "/pause", nil)
 	expect("an admin's change", code, http.StatusOK, text, "")
 	if got := fmt.Sprint(service.by); got != "[admin@web-phone]" {
 		t.Errorf("paused by %s", got)
 	}
 
 	tablet := open()
-	code, text = tablet.ask(http.MethodPost, invite(pki.RoleViewer).GetUrl(), nil)
+	code, text = tablet.request(http.MethodPost, invite(pki.RoleViewer).GetUrl(), nil)
 	expect("a viewer's link", code, http.StatusOK, text, "viewer@web-phone")
-	code, text = tablet.ask(http.MethodPost, "/pause", nil)
+	code, text = tablet.request(http.MethodPost, "/pause", nil)
 	expect("a viewer's change", code, http.StatusForbidden, text, "only admins")
-	code, text = tablet.ask(http.MethodGet, "/audit", nil)
+	code, text = tablet.request(http.MethodGet, "/audit", nil)
 	expect("what viewers may not see", code, http.StatusForbidden, text, "only admin may")
 
 	if _, err := p.RevokeSession(admin, &controllerv1.RevokeSessionRequest{Id: link.GetStatus().GetId()}); err != nil {
 		t.Fatal(err)
 	}
-	code, text = phone.ask(http.MethodGet, "/", nil)
+	code, text = phone.request(http.MethodGet, "/", nil)
 	expect("after it was revoked", code, http.StatusForbidden, text, "ask an admin for a link")
-	code, _ = tablet.ask(http.MethodGet, "/", nil)
+	code, _ = tablet.request(http.MethodGet, "/", nil)
 	expect("the other one", code, http.StatusOK, "", "")
 }
 
-func TestWithoutTheSectionInTheConfigurationThereAreNoLinks(t *testing.T) {
+func TestLinksNeedTheConfigSection(t *testing.T) {
 	f := fleettest.New(t)
 	p := New(Config{}, f.Creds("controller-1"), time.Now, slog.New(slog.DiscardHandler))
 	admin := rpc.WithIdentity(t.Context(), pki.Identity{Fleet: fleettest.Name, Role: pki.RoleAdmin, Name: "laptop"})

@@ -46,7 +46,7 @@ func (p *Portal) CreateSession(ctx context.Context, req *controllerv1.CreateSess
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "name %q: use up to %d lower-case letters, digits and inner hyphens", req.GetName(), maxName)
 	}
 
-	all, err := p.sessions(ctx)
+	all, err := p.listAndPruneSessions(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func (p *Portal) CreateSession(ctx context.Context, req *controllerv1.CreateSess
 
 // ListSessions lists the browsers that have access, and the unused links.
 func (p *Portal) ListSessions(ctx context.Context, _ *controllerv1.ListSessionsRequest) (*controllerv1.ListSessionsResponse, error) {
-	all, err := p.sessions(ctx)
+	all, err := p.listAndPruneSessions(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -87,12 +87,12 @@ func (p *Portal) RevokeSession(ctx context.Context, req *controllerv1.RevokeSess
 	if err := p.table.Delete(ctx, req.GetId()); err != nil {
 		return nil, err
 	}
-	p.end(req.GetId())
+	p.closeSessionPages(req.GetId())
 	return &controllerv1.RevokeSessionResponse{}, nil
 }
 
-// sessions returns the sessions, newest first, and deletes those that have expired.
-func (p *Portal) sessions(ctx context.Context) ([]store.Session, error) {
+// listAndPruneSessions returns the sessions, newest first, and deletes those that have expired.
+func (p *Portal) listAndPruneSessions(ctx context.Context) ([]store.Session, error) {
 	all, err := p.table.All(ctx)
 	if err != nil {
 		return nil, err
@@ -109,9 +109,9 @@ func (p *Portal) sessions(ctx context.Context) ([]store.Session, error) {
 	return valid, nil
 }
 
-// find returns the session for the ID.SECRET of a cookie (opened) or of a link. A link's secret does not work as a
+// findSession returns the session for the ID.SECRET of a cookie (opened) or of a link. A link's secret does not work as a
 // cookie, nor the reverse.
-func (p *Portal) find(ctx context.Context, text string, opened bool) (store.Session, error) {
+func (p *Portal) findSession(ctx context.Context, text string, opened bool) (store.Session, error) {
 	id, secret, _ := strings.Cut(text, ".")
 	denied := errdefs.Errorf(errdefs.ErrDenied, "This link or session is not valid any more.")
 	if len(id) != 12 || !spec.IsName(id) {
@@ -142,7 +142,7 @@ func (p *Portal) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case strings.HasPrefix(r.URL.Path, "/static/"):
 		web.Static().ServeHTTP(w, r)
 	case r.URL.Path == "/invitation":
-		web.Secure(http.HandlerFunc(p.invitation)).ServeHTTP(w, r)
+		web.Secure(http.HandlerFunc(p.serveInvitation)).ServeHTTP(w, r)
 	default:
 		p.servePage(w, r)
 	}
@@ -156,7 +156,7 @@ func (p *Portal) servePage(w http.ResponseWriter, r *http.Request) {
 		site.ServeHTTP(w, r)
 	case errors.Is(err, http.ErrNoCookie), errors.Is(err, errdefs.ErrDenied):
 		invite := remediation.Dashboard.To("Admins create one with", "--invite", "viewer")
-		web.Secure(refusal("To get access, ask an admin for a link. "+invite.String())).ServeHTTP(w, r)
+		web.Secure(noAccessHandler("To get access, ask an admin for a link. "+invite.String())).ServeHTTP(w, r)
 	default:
 		// An open page gives up at 403, and tries again after any other error.
 		web.Secure(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -171,26 +171,26 @@ func (p *Portal) siteOfCookie(r *http.Request) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := p.find(r.Context(), cookie.Value, true)
+	s, err := p.findSession(r.Context(), cookie.Value, true)
 	if err != nil {
 		return nil, err
 	}
 	return p.siteOf(s)
 }
 
-func refusal(text string) http.Handler {
+func noAccessHandler(text string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		web.ShowLoginPage(w, http.StatusForbidden, web.LoginPage{Title: "No access", Text: text})
 	})
 }
 
-// invitation shows what a link grants, and opens the session when the person agrees. A GET does not use up the
+// serveInvitation shows what a link grants, and opens the session when the person agrees. A GET does not use up the
 // link, because messengers fetch links to show a preview.
-func (p *Portal) invitation(w http.ResponseWriter, r *http.Request) {
+func (p *Portal) serveInvitation(w http.ResponseWriter, r *http.Request) {
 	token := r.URL.Query().Get("token")
-	s, err := p.find(r.Context(), token, false)
+	s, err := p.findSession(r.Context(), token, false)
 	if err != nil {
-		refusal("This link is not valid any more. Each link works once, for 15 minutes. Ask for a new one.").ServeHTTP(w, r)
+		noAccessHandler("This link is not valid any more. Each link works once, for 15 minutes. Ask for a new one.").ServeHTTP(w, r)
 		return
 	}
 
@@ -207,7 +207,7 @@ func (p *Portal) invitation(w http.ResponseWriter, r *http.Request) {
 	s.Opened = p.now().UTC()
 	s.Expires = p.now().Add(sessionLife).UTC()
 	if ok, err := p.table.Put(r.Context(), s); err != nil || !ok {
-		refusal("This link was just used.").ServeHTTP(w, r)
+		noAccessHandler("This link was just used.").ServeHTTP(w, r)
 		return
 	}
 

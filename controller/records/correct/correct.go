@@ -31,11 +31,11 @@ type Result struct {
 // Marks corrects want.Guests, in place, by the VMs with our verified mark. It leaves the guests of other Specs to those.
 func Marks(want assess.Desired, seen assess.Observed, now time.Time) Result {
 	c := &byMarks{want: want, seen: seen, marked: markedVMs(want, seen), Result: Result{LookAgain: map[string]bool{}}}
-	c.names()
+	c.correctNames()
 	st := assess.Of(want, seen, now)
-	c.guests(st)
-	c.placeholders(st.Holders())
-	c.dropped(st.Fleet)
+	c.correctSpecGuests(st)
+	c.recordPlaceholders(st.Holders())
+	c.correctDroppedGuests(st.Fleet)
 	return c.Result
 }
 
@@ -68,7 +68,7 @@ type byMarks struct {
 // markedVMs returns our VMs on the Spec's hosts that answer. The VMs of an old observation may be gone.
 func markedVMs(want assess.Desired, seen assess.Observed) (all []records.Found) {
 	for _, host := range want.Spec.HostNames() {
-		for _, vm := range present(seen.Hosts[host]).GetVms() {
+		for _, vm := range currentObservation(seen.Hosts[host]).GetVms() {
 			m, err := mark.Parse(vm.GetMark())
 			if err != nil {
 				continue
@@ -81,36 +81,36 @@ func markedVMs(want assess.Desired, seen assess.Observed) (all []records.Found) 
 	return all
 }
 
-// present returns a host's observation if that is current, and otherwise nil.
-func present(h inventory.Observed) *homelabv1.Observation {
+// currentObservation returns a host's observation if that is current, and otherwise nil.
+func currentObservation(h inventory.Observed) *homelabv1.Observation {
 	if !h.Answers() {
 		return nil
 	}
 	return h.Observation
 }
 
-func (c *byMarks) set(rec records.Guest) {
+func (c *byMarks) setRecord(rec records.Guest) {
 	c.want.Guests[rec.Name] = rec
 	c.Guests = append(c.Guests, rec.Name)
 }
 
-// recovered returns the record of a VM that no record describes.
-func (c *byMarks) recovered(f records.Found) records.Guest {
+// recoveredRecord returns the record of a VM that no record describes.
+func (c *byMarks) recoveredRecord(f records.Found) records.Guest {
 	rec := f.Record(c.want.Spec, c.want.Guests[f.Guest])
 	rec.Stale = true
 	return rec
 }
 
-// gone reports whether the host of a record shows that it has no such VM.
-func (c *byMarks) gone(rec records.Guest) bool {
-	o := present(c.seen.Hosts[rec.Host])
+// isVMGone reports whether the host of a record shows that it has no such VM.
+func (c *byMarks) isVMGone(rec records.Guest) bool {
+	o := currentObservation(c.seen.Hosts[rec.Host])
 	return fact.IsYes(o.GetVmsKnown()) && rec.VMIn(o) == nil
 }
 
-// names moves records to the name in the mark of their VM. The names differ if a rename was interrupted, or if
+// correctNames moves records to the name in the mark of their VM. The names differ if a rename was interrupted, or if
 // the records or the VM are from before a rename. The record stays under a name of the Spec as well, so that the
 // planner creates no second VM for it.
-func (c *byMarks) names() {
+func (c *byMarks) correctNames() {
 	type vmKey struct {
 		vmid int32
 		uuid string
@@ -129,9 +129,9 @@ func (c *byMarks) names() {
 		}
 
 		namesake := guests[f.Guest]
-		free := namesake.UUID == "" || (namesake.Stale && c.gone(namesake))
+		free := namesake.UUID == "" || (namesake.Stale && c.isVMGone(namesake))
 		if free && rec.Generation <= f.Generation {
-			c.set(rec.Renamed(f.Guest))
+			c.setRecord(rec.Renamed(f.Guest))
 		}
 		if c.want.Spec.Guests[old] == nil {
 			delete(guests, old)
@@ -140,8 +140,8 @@ func (c *byMarks) names() {
 	}
 }
 
-// guests corrects the records of the Spec's guests: one may be missing, or name another VM or host.
-func (c *byMarks) guests(st *assess.State) {
+// correctSpecGuests corrects the records of the Spec's guests: one may be missing, or name another VM or host.
+func (c *byMarks) correctSpecGuests(st *assess.State) {
 	for _, g := range st.Guests {
 		if g.VM == nil {
 			continue
@@ -153,7 +153,7 @@ func (c *byMarks) guests(st *assess.State) {
 		case rec.UUID != "" && rec.Generation > generation:
 			continue // the VM is an older copy, or its replacement is about to be created
 		case rec.UUID != g.VM.GetUuid() || rec.Generation < generation:
-			rec = c.recovered(records.Found{Fleet: c.want.Fleet, Guest: g.Name, Host: g.Want.Host, VM: g.VM, Generation: generation})
+			rec = c.recoveredRecord(records.Found{Fleet: c.want.Fleet, Guest: g.Name, Host: g.Want.Host, VM: g.VM, Generation: generation})
 		case rec.Host != g.Want.Host:
 			// Proxmox moved the VM, and the Spec agrees.
 			rec.MovedFrom = rec.Host
@@ -163,16 +163,16 @@ func (c *byMarks) guests(st *assess.State) {
 		}
 
 		rec.Name = g.Name
-		c.set(rec)
+		c.setRecord(rec)
 		if g.VM.GetPower() == homelabv1.Power_POWER_RUNNING {
 			c.LookAgain[rec.Host] = true
 		}
 	}
 }
 
-// placeholders adds the placeholder VMs to the records of their guests. If the guest has no record and is not in the Spec, its
+// recordPlaceholders adds the placeholder VMs to the records of their guests. If the guest has no record and is not in the Spec, its
 // placeholder VM is not stored.
-func (c *byMarks) placeholders(all []assess.HolderState) {
+func (c *byMarks) recordPlaceholders(all []assess.HolderState) {
 	for _, h := range all {
 		rec, known := c.want.Guests[h.Guest]
 		remembered := func(o assess.HolderState) bool {
@@ -188,13 +188,13 @@ func (c *byMarks) placeholders(all []assess.HolderState) {
 		rec.Holder = records.Holder{VMID: h.VM.GetVmid(), UUID: h.VM.GetUuid(), Generation: owner.Generation}
 		c.want.Guests[h.Guest] = rec
 		if known || c.want.Spec.Guests[h.Guest] != nil {
-			c.set(rec)
+			c.setRecord(rec)
 		}
 	}
 }
 
-// dropped corrects the records of the guests that are not in the Spec. A guest needs the record of its VM to be removed.
-func (c *byMarks) dropped(fleet *inventory.Fleet) {
+// correctDroppedGuests corrects the records of the guests that are not in the Spec. A guest needs the record of its VM to be removed.
+func (c *byMarks) correctDroppedGuests(fleet *inventory.Fleet) {
 	isDropped := func(name string) bool {
 		return c.want.Spec.Guests[name] == nil && !c.want.OfOthers[name] && !assess.IsAuxiliaryVM(name)
 	}
@@ -205,19 +205,19 @@ func (c *byMarks) dropped(fleet *inventory.Fleet) {
 		switch sameVM := old.UUID == f.VM.GetUuid() && old.Generation == f.Generation; {
 		case !isDropped(f.Guest):
 		case old.UUID == "", outdated && !sameVM:
-			c.set(c.recovered(f))
+			c.setRecord(c.recoveredRecord(f))
 		case outdated && old.Host != f.Host:
 			old.MovedFrom = old.Host
 			old.Host = f.Host
-			c.set(old)
+			c.setRecord(old)
 		}
 	}
 
 	for name, rec := range c.want.Guests {
-		vanished := rec.Stale && rec.UUID != "" && len(fleet.Unseen)+len(fleet.Ours[name]) == 0 && c.gone(rec)
+		vanished := rec.Stale && rec.UUID != "" && len(fleet.Unseen)+len(fleet.Ours[name]) == 0 && c.isVMGone(rec)
 		if vanished && isDropped(name) && rec.Lifecycle().VM != records.VMDeleted {
 			rec.Deleted = true
-			c.set(rec)
+			c.setRecord(rec)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func Looks(want assess.Desired, seen assess.Observed) (corrected []string) {
 	for name, rec := range want.Guests {
 		changed := false
 		if stated := sp.Guests[name]; stated != nil {
-			g := &guest{sp: sp, stated: stated, asCreated: rec.AsCreated(stated), rec: rec, host: seen.Hosts[rec.Host], cluster: c}
+			g := &guest{sp: sp, inSpec: stated, asCreated: rec.AsCreated(stated), rec: rec, host: seen.Hosts[rec.Host], cluster: c}
 			g.correct(want.Last)
 			rec = g.rec
 			changed = g.changed
@@ -49,7 +49,7 @@ func Looks(want assess.Desired, seen assess.Observed) (corrected []string) {
 // guest is a guest of the Spec whose record is being corrected.
 type guest struct {
 	sp                *spec.Spec
-	stated, asCreated *spec.Guest
+	inSpec, asCreated *spec.Guest
 	host              inventory.Observed
 	cluster           *cluster.State
 	rec               records.Guest
@@ -60,7 +60,7 @@ type guest struct {
 func (g *guest) correct(last *spec.Spec) {
 	rec := &g.rec
 	vm := rec.VMIn(g.host.Observation)
-	look := g.host.Looked[g.stated.Name]
+	look := g.host.Looked[g.inSpec.Name]
 	if look.GetIdentity().GetUuid() != rec.UUID || !fact.IsYes(look.GetSsh()) {
 		look = nil
 	}
@@ -70,14 +70,14 @@ func (g *guest) correct(last *spec.Spec) {
 		g.changed = true
 	}
 
-	g.complete(vm)
+	g.fillMissingFields(vm)
 	observed := rec.UUID != "" && g.host.Answers()
 	if observed {
 		g.byVM(vm)
 	}
 	if look != nil {
-		g.byLook(vm, look)
-		g.membership(look)
+		g.correctByProbe(vm, look)
+		g.recordMembership(look)
 	}
 	if rec.Stale && observed {
 		g.catchUp(last, vm, look)
@@ -93,7 +93,7 @@ func (g *guest) correct(last *spec.Spec) {
 // that only later additions are installed. A guest that is outdated stays so.
 func (g *guest) earlierPackages(last *spec.Spec) cloudinit.Packages {
 	created := g.rec.Inside["cloudInit"]
-	earlier := g.stated
+	earlier := g.inSpec
 	if last != nil && created != earlier.CloudInitDigest {
 		earlier = cmp.Or(last.Guests[g.rec.Name], earlier)
 	}
@@ -105,8 +105,8 @@ func (g *guest) earlierPackages(last *spec.Spec) cloudinit.Packages {
 	return packages
 }
 
-// complete adds what a record lacks because an older version wrote it, or because it was lost.
-func (g *guest) complete(vm *homelabv1.VirtualMachine) {
+// fillMissingFields adds what a record lacks because an older version wrote it, or because it was lost.
+func (g *guest) fillMissingFields(vm *homelabv1.VirtualMachine) {
 	rec := &g.rec
 	created := g.asCreated
 	if rec.UUID == "" {
@@ -123,7 +123,7 @@ func (g *guest) complete(vm *homelabv1.VirtualMachine) {
 		}
 	}
 	if rec.Generation == 0 && rec.AtAdoption == nil {
-		rec.AtAdoption = change.Digests(g.sp, g.stated)
+		rec.AtAdoption = change.Digests(g.sp, g.inSpec)
 		g.changed = true
 	}
 }
@@ -135,7 +135,7 @@ func (g *guest) byVM(vm *homelabv1.VirtualMachine) {
 	case rec.Lifecycle().Stop.IsRecorded() && vm.GetPower() == homelabv1.Power_POWER_RUNNING:
 		rec.Resting = false
 		g.changed = true
-	case !rec.Lifecycle().Stop.IsRecorded() && g.stated.Standby() && vm.GetPower() == homelabv1.Power_POWER_STOPPED:
+	case !rec.Lifecycle().Stop.IsRecorded() && g.inSpec.Standby() && vm.GetPower() == homelabv1.Power_POWER_STOPPED:
 		rec.Resting = true
 		g.changed = true
 	}
@@ -145,8 +145,8 @@ func (g *guest) byVM(vm *homelabv1.VirtualMachine) {
 	}
 }
 
-// byLook corrects the record by what SSH has shown.
-func (g *guest) byLook(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) {
+// correctByProbe corrects the record by what SSH has shown.
+func (g *guest) correctByProbe(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) {
 	rec := &g.rec
 	if rec.MovedFrom != "" {
 		rec.MovedFrom = ""
@@ -166,9 +166,9 @@ func (g *guest) byLook(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) 
 		g.changed = true
 	}
 
-	g.installation(look.GetK3S())
+	g.recordInstallation(look.GetK3S())
 	g.recordPresentKeys(look.GetK3S().GetSystem())
-	if inside := correctedInside(g.sp, g.stated, *rec, vm); inside != nil {
+	if inside := correctedInside(g.sp, g.inSpec, *rec, vm); inside != nil {
 		rec.Inside = inside
 		g.changed = true
 	}
@@ -177,13 +177,13 @@ func (g *guest) byLook(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) 
 // recordPresentKeys counts the Spec's SSH keys that an adopted guest already has as added.
 func (g *guest) recordPresentKeys(system *homelabv1.GuestSystem) {
 	rec := &g.rec
-	if rec.Generation > 0 || rec.Inside == nil || !g.stated.Own[change.SSHKeys] {
+	if rec.Generation > 0 || rec.Inside == nil || !g.inSpec.Own[change.SSHKeys] {
 		return
 	}
 
-	for _, key := range g.stated.SSHKeys {
+	for _, key := range g.inSpec.SSHKeys {
 		added := rec.Inside[change.SSHKeys]
-		if strings.Contains(system.GetSshKeys()[cmp.Or(rec.User, g.stated.User)], key) && !strings.Contains(added, key) {
+		if strings.Contains(system.GetSshKeys()[cmp.Or(rec.User, g.inSpec.User)], key) && !strings.Contains(added, key) {
 			rec.Inside = maps.Clone(rec.Inside)
 			rec.Inside[change.SSHKeys] = human.Join("\n", added, key)
 			g.changed = true
@@ -191,8 +191,8 @@ func (g *guest) recordPresentKeys(system *homelabv1.GuestSystem) {
 	}
 }
 
-// installation records the k3s that another tool has installed, and the Node name of an adopted guest.
-func (g *guest) installation(k *homelabv1.K3SLook) {
+// recordInstallation records the k3s that another tool has installed, and the Node name of an adopted guest.
+func (g *guest) recordInstallation(k *homelabv1.K3SLook) {
 	rec := &g.rec
 	in := k.GetInstallation()
 	if fact.IsYes(k.GetLooked()) && !proto.Equal(in, rec.Installation) {
@@ -200,15 +200,15 @@ func (g *guest) installation(k *homelabv1.K3SLook) {
 		g.changed = true
 	}
 
-	if name := in.GetNodeName(); rec.Generation == 0 && name == g.stated.NodeName() && name != rec.NodeName {
+	if name := in.GetNodeName(); rec.Generation == 0 && name == g.inSpec.NodeName() && name != rec.NodeName {
 		rec.NodeName = name
 		g.changed = true
 	}
 }
 
-// membership records that a guest is a k3s node, and under which name in etcd. A Ready Node alone proves nothing for a guest
+// recordMembership records that a guest is a k3s node, and under which name in etcd. A Ready Node alone proves nothing for a guest
 // with old data, because a snapshot brings back the Nodes of its time.
-func (g *guest) membership(look *homelabv1.GuestLook) {
+func (g *guest) recordMembership(look *homelabv1.GuestLook) {
 	rec := &g.rec
 	k := look.GetK3S()
 	name := cluster.SelfName(k)

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-func TestARecordOfAReleaseGetsOnlyPackagesThatAreAddedLater(t *testing.T) {
+func TestRecordOfAReleaseGetsOnlyPackagesThatAreAddedLater(t *testing.T) {
 	with := func(names ...string) *spec.Guest {
 		return &spec.Guest{CloudInitDigest: strings.Join(names, " "), Packages: cloudinit.Packages{Names: names}}
 	}
@@ -18,7 +18,7 @@ func TestARecordOfAReleaseGetsOnlyPackagesThatAreAddedLater(t *testing.T) {
 	wanted := with("jq", "vim", "socat")
 
 	for created, outdated := range map[string]bool{"jq vim": false, "jq": true} {
-		g := guest{stated: wanted, rec: records.Guest{Name: "nas", Inside: map[string]string{"cloudInit": created}}}
+		g := guest{inSpec: wanted, rec: records.Guest{Name: "nas", Inside: map[string]string{"cloudInit": created}}}
 		has := g.earlierPackages(last)
 		if got := has.Missing(wanted.Packages); !slices.Equal(got, []string{"socat"}) {
 			t.Errorf("a guest created with %s gets %v, want only socat", created, got)

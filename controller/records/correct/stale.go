@@ -24,7 +24,7 @@ func (g *guest) catchUp(last *spec.Spec, vm *homelabv1.VirtualMachine, look *hom
 	before := g.rec
 	g.catchUpWithVM(vm)
 	if look != nil {
-		g.catchUpWithLook(look)
+		g.catchUpWithProbe(look)
 	}
 	g.rec.Stale = !g.agreesWith(last, vm, look)
 	g.changed = g.changed || !reflect.DeepEqual(before, g.rec)
@@ -42,14 +42,14 @@ func (g *guest) catchUpWithVM(vm *homelabv1.VirtualMachine) {
 	if len(vm.GetMacs()) > 0 {
 		rec.MACs = vm.GetMacs()
 	}
-	here := *g.stated
+	here := *g.inSpec
 	here.Host = rec.Host
 	wanted := records.DataDisks(g.sp, &here)
 	rec.Attach(assess.SlotsOf(vm.GetDisks()), wanted)
 
 	var left []string
 	for _, d := range rec.LastApplied().GetDataDisks() {
-		isWanted := slices.ContainsFunc(g.stated.DataDisks, func(w spec.DataDisk) bool { return w.Slot == d.GetSlot() })
+		isWanted := slices.ContainsFunc(g.inSpec.DataDisks, func(w spec.DataDisk) bool { return w.Slot == d.GetSlot() })
 		if !isWanted && !assess.DiskIn(vm.GetDisks(), d.GetSlot()) {
 			left = append(left, d.GetSlot())
 		}
@@ -61,8 +61,8 @@ func (g *guest) catchUpWithVM(vm *homelabv1.VirtualMachine) {
 	if rec.Generation == 0 {
 		return // an adopted VM has only those settings from us that its own entry names
 	}
-	rec.Inside = change.Configured(rec.Inside, change.GuestSettings(g.sp, g.stated), have.GetNics())
-	want, err := change.Hardware(g.sp, host, rec.AsCreated(g.stated), rec.MACs, rec.MemoryBytes)
+	rec.Inside = change.Configured(rec.Inside, change.GuestSettings(g.sp, g.inSpec), have.GetNics())
+	want, err := change.Hardware(g.sp, host, rec.AsCreated(g.inSpec), rec.MACs, rec.MemoryBytes)
 	if err != nil || proto.Equal(want, rec.Applied) {
 		return
 	}
@@ -71,8 +71,8 @@ func (g *guest) catchUpWithVM(vm *homelabv1.VirtualMachine) {
 	}
 }
 
-// catchUpWithLook notes whether the guest has left the cluster or has another role in it.
-func (g *guest) catchUpWithLook(look *homelabv1.GuestLook) {
+// catchUpWithProbe notes whether the guest has left the cluster or has another role in it.
+func (g *guest) catchUpWithProbe(look *homelabv1.GuestLook) {
 	rec := &g.rec
 	k := look.GetK3S()
 	if g.cluster.Split != "" || !fact.IsYes(g.cluster.API) || rec.Lifecycle().Membership != records.Member {
@@ -99,11 +99,11 @@ func (g *guest) catchUpWithLook(look *homelabv1.GuestLook) {
 // and the choices of that Spec then lack nothing. sp may be nil.
 func (g *guest) agreesWith(sp *spec.Spec, vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) bool {
 	have := vm.GetHardware()
-	if sp == nil || sp.Guests[g.stated.Name] == nil || have == nil {
+	if sp == nil || sp.Guests[g.inSpec.Name] == nil || have == nil {
 		return false
 	}
 
-	want := sp.Guests[g.stated.Name]
+	want := sp.Guests[g.inSpec.Name]
 	sameSizes := int(have.GetCpus()) == want.CPUs && (want.Memory.Bytes == 0 || want.Memory.Bytes == have.GetMemoryBytes()) &&
 		change.HasSize(have.GetSystemDisk().GetSizeBytes(), want.Disk)
 
