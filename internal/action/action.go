@@ -149,7 +149,7 @@ var table = []struct {
 		Mark: "~", Minor: true, Sentence: "change settings of %s", Phase: "changing", Done: "changed",
 		// A 10 s old observation is accepted, so that changing many guests does not observe all
 		// hosts once per guest.
-		Check: MayChange, MaxObservationAge: 10 * time.Second, Limit: lockLimit, ExtraTime: packagesTime,
+		Check: MayChange, MaxObservationAge: 10 * time.Second, Limit: lockTimeout, ExtraTime: packagesTimeout,
 	}},
 	{homelabv1.Action_ACTION_SNAPSHOT, Info{
 		Subject: Etcd, Mark: "+", Minor: true, Sentence: "take an etcd snapshot before %s changes,", Phase: "taking a snapshot", ShortPhase: "snapshot",
@@ -162,17 +162,17 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_DOWNLOAD, Info{
 		Mark: "+", Minor: true, Sentence: "download the updates of %s", Phase: "downloading", ShortPhase: "download", Done: "updates downloaded",
-		Sum: "updates to download in %s", Limit: downloadLimit,
+		Sum: "updates to download in %s", Limit: downloadTimeout,
 	}},
 	{homelabv1.Action_ACTION_HOST_DOWNLOAD, Info{
 		Subject: Host, Mark: "+", Minor: true, Sentence: "download updates%s", Phase: "downloading", ShortPhase: "download", PlanName: "download",
-		Done: "updates downloaded", Sum: "updates to download on %s", Limit: downloadLimit,
+		Done: "updates downloaded", Sum: "updates to download on %s", Limit: downloadTimeout,
 	}},
 	{homelabv1.Action_ACTION_HOST_INSTALL, Info{
-		Subject: Host, Mark: "~", Sentence: "install updates%s", Phase: "installing", PlanName: "update", Done: "updated", Sum: "%s to update", Limit: installLimit,
+		Subject: Host, Mark: "~", Sentence: "install updates%s", Phase: "installing", PlanName: "update", Done: "updated", Sum: "%s to update", Limit: installTimeout,
 	}},
 	{homelabv1.Action_ACTION_INSTALL, Info{
-		Mark: "~", Sentence: "install the updates of %s", Phase: "installing", PlanName: "update", Done: "updated", Check: MayChange, Disruptive: true, Limit: installLimit,
+		Mark: "~", Sentence: "install the updates of %s", Phase: "installing", PlanName: "update", Done: "updated", Check: MayChange, Disruptive: true, Limit: installTimeout,
 	}},
 	{homelabv1.Action_ACTION_DEFRAG, Info{
 		Mark: "~", Sentence: "defragment etcd in %s", Phase: "defragmenting", ShortPhase: "defrag", Done: "defragmented", Sum: "etcd to defragment on %s",
@@ -188,7 +188,7 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_DRAIN, Info{
 		Subject: Cluster, Mark: "~", Minor: true, Sentence: "drain %s", Phase: "draining", ContinuingPhase: "running", Done: "drained",
-		Check: MayStop, Limit: Slack, ExtraTime: drainTime,
+		Check: MayStop, Limit: Slack, ExtraTime: drainTimeout,
 	}},
 	{homelabv1.Action_ACTION_HALT, Info{
 		Mark: "~", Sentence: "stop k3s in %s", Phase: "stopping k3s", ShortPhase: "stopping", PlanName: "stop k3s", Done: "k3s stopped", Sum: "k3s to stop on %s",
@@ -197,16 +197,16 @@ var table = []struct {
 	{homelabv1.Action_ACTION_TAKEOVER, Info{
 		Mark: "~", Sentence: "take over k3s in %s", Phase: "taking over k3s", ShortPhase: "takeover", PlanName: "take over", Done: "k3s taken over", Sum: "k3s to take over on %s",
 		Check: MayStop, Disruptive: true, StopsK3s: true, Limit: 5 * Slack,
-		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return joinTime(req) + req.GetSoak().AsDuration() },
+		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return joinStepTimeout(req) + req.GetSoak().AsDuration() },
 	}},
 	{homelabv1.Action_ACTION_UPDATE, Info{
 		Mark: "~", Sentence: "update k3s in %s", Phase: "updating k3s", ShortPhase: "updating", PlanName: "update k3s", Done: "k3s updated", Sum: "k3s to update on %s",
 		Check: MayStop, Disruptive: true, StopsK3s: true, Limit: 5 * Slack,
-		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return joinTime(req) + req.GetSoak().AsDuration() },
+		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return joinStepTimeout(req) + req.GetSoak().AsDuration() },
 	}},
 	{homelabv1.Action_ACTION_STOP, Info{
 		Mark: "~", Sentence: "stop %s", Phase: "stopping", Done: "stopped",
-		Check: MayStop, Disruptive: true, StopsVM: true, StopsK3s: true, Limit: GracefulStopLimit + EndPodsLimit + 2*Slack, ExtraTime: shutdownTime,
+		Check: MayStop, Disruptive: true, StopsVM: true, StopsK3s: true, Limit: GracefulStopLimit + EndPodsLimit + 2*Slack, ExtraTime: shutdownTimeout,
 	}},
 	{homelabv1.Action_ACTION_REBOOT, Info{
 		Subject: Host, Mark: "~", Sentence: "start the reboot%s", Phase: "rebooting", Done: "reboot started", Sum: "%s to reboot", Check: MayStop, Limit: Slack,
@@ -222,10 +222,10 @@ var table = []struct {
 	{homelabv1.Action_ACTION_DETACH, Info{
 		Mark: "~", Sentence: "move the data disks of %s to a placeholder VM", OldDiskSentence: "retain the system disk of %s",
 		Phase: "moving disks", ShortPhase: "detaching", Done: "disks detached", Sum: "data disks to detach from %s",
-		Check: MayTakeAway, Disruptive: true, NeedsHolder: true, Limit: lockLimit,
+		Check: MayTakeAway, Disruptive: true, NeedsHolder: true, Limit: lockTimeout,
 	}},
 	{homelabv1.Action_ACTION_DESTROY, Info{
-		Mark: "!", Sentence: "destroy %s", Phase: "destroying", Done: "destroyed", Check: MayDestroy, Disruptive: true, Limit: lockLimit,
+		Mark: "!", Sentence: "destroy %s", Phase: "destroying", Done: "destroyed", Check: MayDestroy, Disruptive: true, Limit: lockTimeout,
 	}},
 	{homelabv1.Action_ACTION_MIGRATE, Info{
 		Mark: "~", Sentence: "migrate %s", Phase: "migrating", Done: "migrated", Check: MayMigrate, Limit: 24 * time.Hour, // large disks, slow network
@@ -240,7 +240,7 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_ATTACH, Info{
 		Mark: "~", Sentence: "reattach the data disks of %s", OldDiskSentence: "restore the old system disk of %s",
-		Phase: "moving disks", ShortPhase: "attaching", Done: "disks attached", Sum: "data disks to attach to %s", NeedsHolder: true, Limit: lockLimit,
+		Phase: "moving disks", ShortPhase: "attaching", Done: "disks attached", Sum: "data disks to attach to %s", NeedsHolder: true, Limit: lockTimeout,
 	}},
 	{homelabv1.Action_ACTION_RESUME, Info{Mark: "~", Sentence: "resume %s", Phase: "resuming", Done: "resumed", Repair: "a resume", Starts: true, Limit: Slack}},
 	{homelabv1.Action_ACTION_RESET, Info{
@@ -269,22 +269,22 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_INIT, Info{
 		Mark: "+", Sentence: "create the cluster with %s", Phase: "joining", PlanName: "new cluster", Done: "created the cluster", Sum: "cluster to create", Joins: true,
-		Limit: 2 * Slack, ExtraTime: joinTime,
+		Limit: 2 * Slack, ExtraTime: joinStepTimeout,
 	}},
 	{homelabv1.Action_ACTION_RESTORE, Info{
 		Mark: "+", Sentence: "restore the cluster with %s", Phase: "restoring", PlanName: "restore", Done: "restored the cluster", Sum: "cluster to restore", Joins: true,
-		Limit: 15 * time.Minute, ExtraTime: joinTime, // gigabytes at most, onto a small VM's disk
+		Limit: 15 * time.Minute, ExtraTime: joinStepTimeout, // gigabytes at most, onto a small VM's disk
 	}},
 	{homelabv1.Action_ACTION_ADMIT, Info{
 		Subject: Cluster, Mark: "~", Minor: true, Routine: true, Sentence: "check the node password of %s", Phase: "joining", Done: "password checked", Limit: Slack + WebhookLimit,
 	}},
-	{homelabv1.Action_ACTION_JOIN, Info{Mark: "+", Routine: true, Sentence: "join %s", Phase: "joining", Done: "joined", Joins: true, Limit: 2 * Slack, ExtraTime: joinTime}},
+	{homelabv1.Action_ACTION_JOIN, Info{Mark: "+", Routine: true, Sentence: "join %s", Phase: "joining", Done: "joined", Joins: true, Limit: 2 * Slack, ExtraTime: joinStepTimeout}},
 	{homelabv1.Action_ACTION_UNCORDON, Info{
 		Subject: Cluster, Mark: "~", Minor: true, Routine: true, Sentence: "uncordon %s", Phase: "uncordoning", ShortPhase: "uncordon", Done: "uncordoned",
 		Limit: Slack,
 	}},
 	{homelabv1.Action_ACTION_SETTLE, Info{
-		Subject: Cluster, Mark: "~", Minor: true, Sentence: "finish moving pods for %s", Phase: "draining", Done: "pods moved", Limit: Slack, ExtraTime: drainTime,
+		Subject: Cluster, Mark: "~", Minor: true, Sentence: "finish moving pods for %s", Phase: "draining", Done: "pods moved", Limit: Slack, ExtraTime: drainTimeout,
 	}},
 	{homelabv1.Action_ACTION_LABEL, Info{
 		Subject: Cluster, Mark: "~", Minor: true, Sentence: "set labels of %s", Phase: "labelling", Done: "labels set", Sum: "labels to change on %s", Limit: Slack,
@@ -299,28 +299,28 @@ var table = []struct {
 		PlanName: "workloads", Done: "workloads ready", Sum: "workloads of %s to wait for", OnlyWaits: true, Limit: Slack,
 	}},
 	{homelabv1.Action_ACTION_VERIFY, Info{
-		Mark: "~", Minor: true, Sentence: "verify %s", Phase: "verifying", Done: "verified", Limit: verifyLimit,
+		Mark: "~", Minor: true, Sentence: "verify %s", Phase: "verifying", Done: "verified", Limit: verifyTimeout,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return req.GetWant().GetVerifyTimeout().AsDuration() },
 	}},
 	{homelabv1.Action_ACTION_VERIFY_CLUSTER, Info{
 		Subject: Cluster, Mark: "~", Minor: true, Sentence: "verify the cluster for %s", Phase: "verifying", PlanName: "k3s.verify", Done: "cluster verified",
-		Sum: "cluster to verify for %s", Limit: verifyLimit,
+		Sum: "cluster to verify for %s", Limit: verifyTimeout,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return req.GetThrough().GetVerifyTimeout().AsDuration() },
 	}},
 	{homelabv1.Action_ACTION_REMOVE_KERNELS, Info{
 		Mark: "~", Minor: true, Sentence: "remove the old kernels of %s", Phase: "removing", PlanName: "clean up", Done: "cleaned up",
-		Sum: "old kernels to remove in %s", Limit: lockLimit,
+		Sum: "old kernels to remove in %s", Limit: lockTimeout,
 	}},
 	{homelabv1.Action_ACTION_HOST_REMOVE_KERNELS, Info{
 		Subject: Host, Mark: "~", Minor: true, Sentence: "remove old kernels%s", Phase: "removing", PlanName: "clean up", Done: "cleaned up",
-		Sum: "old kernels to remove on %s", Limit: lockLimit,
+		Sum: "old kernels to remove on %s", Limit: lockTimeout,
 	}},
 	{homelabv1.Action_ACTION_FREE, Info{
 		Subject: OldDisk, Mark: "!", Minor: true, Sentence: "destroy the data disks of %s", OldDiskSentence: "delete the old system disk of %s",
-		Phase: "freeing", Done: "disks deleted", Sum: "retained disks of %s to destroy", AlwaysDestroys: true, NeedsHolder: true, Limit: lockLimit,
+		Phase: "freeing", Done: "disks deleted", Sum: "retained disks of %s to destroy", AlwaysDestroys: true, NeedsHolder: true, Limit: lockTimeout,
 	}},
 	{homelabv1.Action_ACTION_PRUNE, Info{
-		Subject: Image, Mark: "!", Sentence: "remove %s", Phase: "removing", PlanName: "remove", Done: "removed", AlwaysDestroys: true, Limit: lockLimit,
+		Subject: Image, Mark: "!", Sentence: "remove %s", Phase: "removing", PlanName: "remove", Done: "removed", AlwaysDestroys: true, Limit: lockTimeout,
 	}},
 	{homelabv1.Action_ACTION_SWEEP, Info{
 		Subject: Host, Mark: "!", Sentence: "remove snippets and host keys%s", Phase: "removing snippets", ShortPhase: "removing", PlanName: "remove", Done: "snippets removed", Sum: "snippets and keys to remove on %s",
@@ -352,16 +352,16 @@ const EndPodsLimit = 30 * time.Minute
 // WebhookLimit is how long a step waits for an admission webhook whose pods are down.
 const WebhookLimit = 3 * time.Minute
 
-// lockLimit is the time limit for quick steps that may have to wait for a Proxmox lock.
-const lockLimit = 15 * time.Minute
+// lockTimeout is the time limit for quick steps that may have to wait for a Proxmox lock.
+const lockTimeout = 15 * time.Minute
 
 const (
-	downloadLimit = 3 * time.Hour    // gigabytes over a slow line
-	installLimit  = 2 * time.Hour    // kernel modules may be compiled
-	verifyLimit   = 10 * time.Minute // for the last attempt
+	downloadTimeout = 3 * time.Hour    // gigabytes over a slow line
+	installTimeout  = 2 * time.Hour    // kernel modules may be compiled
+	verifyTimeout   = 10 * time.Minute // for the last attempt
 )
 
-func joinTime(req *agentv1.RunRequest) time.Duration { return JoinTimeout(req.GetWant()) }
+func joinStepTimeout(req *agentv1.RunRequest) time.Duration { return JoinTimeout(req.GetWant()) }
 
 var order = func() map[homelabv1.Action]int {
 	m := make(map[homelabv1.Action]int, len(table))

@@ -8,7 +8,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-func TestEveryActionHasAWholeRow(t *testing.T) {
+func TestActionTableIsComplete(t *testing.T) {
 	for number := range homelabv1.Action_name {
 		a := homelabv1.Action(number)
 		if a == homelabv1.Action_ACTION_UNSPECIFIED {
@@ -41,7 +41,7 @@ func TestEveryActionHasAWholeRow(t *testing.T) {
 	}
 }
 
-func TestAChangeThatIsRepeatedIsNotShownAsADifference(t *testing.T) {
+func TestRepeatedChangeIsNotShownAsDifference(t *testing.T) {
 	for want, c := range map[string]*homelabv1.Change{
 		"set dns 192.0.2.2 again (the last attempt did not finish)": {Setting: "dns", From: "192.0.2.2", To: "192.0.2.2"},
 		"set search again (the last attempt did not finish)":        {Setting: "search"},

@@ -12,10 +12,10 @@ import (
 	"github.com/homeiac/homelab/internal/setting"
 )
 
-// packagesTime returns the time that a step gets for installing packages.
-func packagesTime(req *agentv1.RunRequest) time.Duration {
+// packagesTimeout returns the time that a step gets for installing packages.
+func packagesTimeout(req *agentv1.RunRequest) time.Duration {
 	if setting.Contains(req.GetStep().GetChanges(), setting.Packages) {
-		return installLimit
+		return installTimeout
 	}
 	return 0
 }

@@ -34,7 +34,7 @@ func ShutdownLimit(s *homelabv1.Startup) time.Duration {
 	return max(down, proxmoxShutdown) + shutdownChecks
 }
 
-func shutdownTime(req *agentv1.RunRequest) time.Duration {
+func shutdownTimeout(req *agentv1.RunRequest) time.Duration {
 	return max(ShutdownLimit(req.GetWant().GetHardware().GetStartup()), unannouncedShutdown)
 }
 
@@ -68,9 +68,9 @@ func DrainTimeout(req *agentv1.RunRequest) time.Duration {
 	return orDefault(req.GetDrainTimeout().AsDuration(), DefaultDrain)
 }
 
-// drainTime returns how long all waits of a drain may take: for the replicas that go ahead, for the other pods, for their
+// drainTimeout returns how long all waits of a drain may take: for the replicas that go ahead, for the other pods, for their
 // replacements, and for the pods that cannot move. All but the third can get extra time.
-func drainTime(req *agentv1.RunRequest) time.Duration {
+func drainTimeout(req *agentv1.RunRequest) time.Duration {
 	return 2*DrainTimeout(req) + 2*req.GetWorkloadTimeout().AsDuration() + 3*req.GetExtraTime().AsDuration()
 }
 

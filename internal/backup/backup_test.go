@@ -59,7 +59,7 @@ func sample(t *testing.T) (c Contents, data, file []byte) {
 
 var sameContents = cmp.Options{protocmp.Transform(), cmp.Transformer("reveal", k3s.Secret.Reveal)}
 
-func TestABackupReturnsWhatWasWritten(t *testing.T) {
+func TestBackupRoundTrip(t *testing.T) {
 	want, data, file := sample(t)
 	var snapshot bytes.Buffer
 	got, err := Read(bytes.NewReader(file), keyOf(t, 1), &snapshot)
@@ -112,7 +112,7 @@ func TestBackupContainsASnapshotOfEachCluster(t *testing.T) {
 }
 
 // People keep backups for years, so never write this file again.
-func TestABackupOfVersion1StillOpens(t *testing.T) {
+func TestBackupOfVersion1StillOpens(t *testing.T) {
 	file, err := os.ReadFile("testdata/version-1.age")
 	must(t, err)
 	var snapshot strings.Builder
@@ -212,7 +212,7 @@ func testPlace(t *testing.T, p Place) {
 	}
 }
 
-func TestAFolderKeepsTheNewestAndTouchesNothingElse(t *testing.T) {
+func TestFolderKeepsNewestBackupsAndOtherFiles(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"photo.jpg", ".tmp-other", ".partial-" + series + "-1"} {
 		must(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
@@ -231,7 +231,7 @@ func (rotting) Get(context.Context, string) (io.ReadCloser, error) {
 	return io.NopCloser(strings.NewReader("rot")), nil
 }
 
-func TestACopyThatReadsBackWrongReplacesNoOlderOne(t *testing.T) {
+func TestCorruptCopyReplacesNoOlderBackup(t *testing.T) {
 	dir := Folder(t.TempDir())
 	must(t, keep(t.Context(), dir, nameAt(time.Minute), 1))
 	err := keep(t.Context(), rotting{dir}, nameAt(0), 1)
@@ -259,7 +259,7 @@ func TestOpenTakesAFileOfAnyNameOrAFolder(t *testing.T) {
 	}
 }
 
-func TestABucketNeedsItsServerAndBothKeys(t *testing.T) {
+func TestBucketNeedsServerAndBothKeys(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	if _, err := Open("http://127.0.0.1:1/bucket", ""); !errors.Is(err, errdefs.ErrInvalid) {

@@ -51,9 +51,9 @@ func ParseCredentials(text []byte) (Credentials, error) {
 	return c, nil
 }
 
-// roots returns the system's CAs and those of caBundle. It returns ErrRefused if this machine lacks that file, so that
+// rootCAs returns the system's CAs and those of caBundle. It returns ErrRefused if this machine lacks that file, so that
 // the next host is tried.
-func (c Credentials) roots() (*x509.CertPool, error) {
+func (c Credentials) rootCAs() (*x509.CertPool, error) {
 	text, err := textfile.Read(c.caBundle)
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "AWS_CA_BUNDLE of the credentials file: %v", err)

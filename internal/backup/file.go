@@ -34,8 +34,8 @@ const (
 	snapshotEntry = "etcd-snapshot.db"
 )
 
-// entryOf returns the entry of the etcd snapshot with an index. Older programs read only the first.
-func entryOf(index int) string {
+// snapshotEntryName returns the entry of the etcd snapshot with an index. Older programs read only the first.
+func snapshotEntryName(index int) string {
 	if index == 0 {
 		return snapshotEntry
 	}
@@ -130,7 +130,7 @@ type snapshotHead struct {
 // Write writes a backup. snapshots supply the data of c.Snapshots. Write returns a SnapshotError if one does not have
 // the described size and SHA-256. After an error, the caller must discard the output.
 func Write(w io.Writer, key mark.Key, c Contents, snapshots ...io.Reader) error {
-	id, err := identity(key)
+	id, err := ageIdentity(key)
 	if err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func Write(w io.Writer, key mark.Key, c Contents, snapshots ...io.Reader) error 
 	}
 
 	for i, snap := range c.Snapshots() {
-		if err := archive.WriteHeader(&tar.Header{Name: entryOf(i), Mode: 0o600, Size: snap.GetBytes()}); err != nil {
+		if err := archive.WriteHeader(&tar.Header{Name: snapshotEntryName(i), Mode: 0o600, Size: snap.GetBytes()}); err != nil {
 			return err
 		}
 		if err := copySnapshot(archive, snapshots[i], snap.Snapshot); err != nil {
@@ -203,13 +203,13 @@ func copySnapshot(to io.Writer, from io.Reader, snap *homelabv1.Snapshot) error 
 // index, if there is one; after an error, the caller must discard that data. Read returns ErrDenied for a file that was made with
 // another key, ErrInvalid for a damaged one, and ErrUnsupported for a newer format. It passes on the errors of r.
 func Read(r io.Reader, key mark.Key, snapshots ...io.Writer) (Contents, error) {
-	in, err := open(r, key)
+	in, err := openBackup(r, key)
 	if err != nil {
 		return Contents{}, err
 	}
 	c := in.contents
 	if err := readJSON(in.archive, recordsEntry, &c.Records); err != nil {
-		return Contents{}, in.damaged(err)
+		return Contents{}, in.wrapReadError(err)
 	}
 
 	for i, snap := range c.Snapshots() {
@@ -217,26 +217,26 @@ func Read(r io.Reader, key mark.Key, snapshots ...io.Writer) (Contents, error) {
 		if i < len(snapshots) && snapshots[i] != nil {
 			out.to = snapshots[i]
 		}
-		if err = seek(in.archive, entryOf(i)); err == nil {
+		if err = skipToEntry(in.archive, snapshotEntryName(i)); err == nil {
 			err = copySnapshot(out, in.archive, snap.Snapshot)
 		}
 		if out.err != nil {
 			return Contents{}, out.err
 		}
 		if err != nil {
-			return Contents{}, in.damaged(err)
+			return Contents{}, in.wrapReadError(err)
 		}
 	}
 
 	if _, err := io.Copy(io.Discard, in.plain); err != nil { // age detects a missing end only there
-		return Contents{}, in.damaged(err)
+		return Contents{}, in.wrapReadError(err)
 	}
 	return c, nil
 }
 
 // Peek returns the contents without Records. It reads and verifies only the beginning of the file.
 func Peek(r io.Reader, key mark.Key) (Contents, error) {
-	in, err := open(r, key)
+	in, err := openBackup(r, key)
 	if err != nil {
 		return Contents{}, err
 	}
@@ -251,8 +251,8 @@ type opened struct {
 	contents Contents
 }
 
-func open(r io.Reader, key mark.Key) (*opened, error) {
-	id, err := identity(key)
+func openBackup(r io.Reader, key mark.Key) (*opened, error) {
+	id, err := ageIdentity(key)
 	if err != nil {
 		return nil, err
 	}
@@ -263,7 +263,7 @@ func open(r io.Reader, key mark.Key) (*opened, error) {
 		return nil, errdefs.Errorf(errdefs.ErrDenied, "cannot decrypt the backup with this fleet key: it belongs to another fleet, or is damaged")
 	}
 	if err != nil {
-		return nil, in.damaged(errors.New("invalid file header"))
+		return nil, in.wrapReadError(errors.New("invalid file header"))
 	}
 
 	in.archive = tar.NewReader(in.plain)
@@ -281,23 +281,23 @@ func open(r io.Reader, key mark.Key) (*opened, error) {
 		}
 	}
 	if err != nil {
-		return nil, in.damaged(err)
+		return nil, in.wrapReadError(err)
 	}
 
 	in.contents = h.Contents
 	return in, nil
 }
 
-// damaged blames the file for an error, unless its source has failed.
-func (in *opened) damaged(err error) error {
+// wrapReadError blames the file for an error, unless its source has failed.
+func (in *opened) wrapReadError(err error) error {
 	if in.source.err != nil {
 		return in.source.err
 	}
 	return errdefs.Errorf(errdefs.ErrInvalid, "the backup is damaged or incomplete: %v", err)
 }
 
-// seek skips to an entry. Later versions may add entries.
-func seek(archive *tar.Reader, name string) error {
+// skipToEntry skips to an entry. Later versions may add entries.
+func skipToEntry(archive *tar.Reader, name string) error {
 	for {
 		h, err := archive.Next()
 		if err != nil {
@@ -310,7 +310,7 @@ func seek(archive *tar.Reader, name string) error {
 }
 
 func readJSON[T any](archive *tar.Reader, name string, into *T) error {
-	if err := seek(archive, name); err != nil {
+	if err := skipToEntry(archive, name); err != nil {
 		return err
 	}
 	return json.NewDecoder(archive).Decode(into)

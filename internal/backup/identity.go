@@ -12,13 +12,13 @@ import (
 // keyPurpose is the label from which the identity is derived. With another label, no earlier backup opens.
 const keyPurpose = "backup identity"
 
-// identity returns the age identity of a fleet. age accepts a given secret only as Bech32 text.
-func identity(key mark.Key) (*age.X25519Identity, error) {
-	return age.ParseX25519Identity(strings.ToUpper(bech32("age-secret-key-", key.Derive(keyPurpose))))
+// ageIdentity returns the age identity of a fleet. age accepts a given secret only as Bech32 text.
+func ageIdentity(key mark.Key) (*age.X25519Identity, error) {
+	return age.ParseX25519Identity(strings.ToUpper(encodeBech32("age-secret-key-", key.Derive(keyPurpose))))
 }
 
-// bech32 encodes data as BIP 173 defines it.
-func bech32(prefix string, data []byte) string {
+// encodeBech32 encodes data as BIP 173 defines it.
+func encodeBech32(prefix string, data []byte) string {
 	const alphabet = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
 	text := base32.NewEncoding(alphabet).WithPadding(base32.NoPadding).EncodeToString(data)
 

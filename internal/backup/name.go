@@ -70,10 +70,10 @@ func backupsAmong(files []File) []File {
 	return files
 }
 
-// expired returns the files that retention deletes after latest was stored. files are sorted newest first. Only older
+// expiredFiles returns the files that retention deletes after latest was stored. files are sorted newest first. Only older
 // files of the same series expire. Of those, the newest keep stay, and the last one of each of the latest keep days
 // that have one: a busy hour must not push out yesterday's backup.
-func expired(files []File, latest Name, keep int) (old []File) {
+func expiredFiles(files []File, latest Name, keep int) (old []File) {
 	count := 0
 	days := map[string]bool{}
 	for _, f := range files {

@@ -76,7 +76,7 @@ func Prune(ctx context.Context, p Place, latest string, keep int) error {
 	if err != nil {
 		return fmt.Errorf("the copy is stored, but older ones cannot be listed: %w", err)
 	}
-	for _, f := range slices.Backward(expired(files, name, max(keep, 1))) {
+	for _, f := range slices.Backward(expiredFiles(files, name, max(keep, 1))) {
 		switch err := p.Delete(ctx, f.Name); {
 		case errors.Is(err, errAppendOnly):
 			return nil

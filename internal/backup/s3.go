@@ -45,7 +45,7 @@ func NewS3(address string, c Credentials) (Place, error) {
 	}
 	transport.DisableKeepAlives = true // a Place has no Close
 	if a.secure && c.caBundle != "" {
-		if transport.TLSClientConfig.RootCAs, err = c.roots(); err != nil {
+		if transport.TLSClientConfig.RootCAs, err = c.rootCAs(); err != nil {
 			return nil, err
 		}
 	}

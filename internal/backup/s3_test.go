@@ -80,14 +80,14 @@ func openBucket(t *testing.T, address string, lines ...string) (Place, error) {
 	return NewS3(address, c)
 }
 
-func TestABucketWithObjectLockAndItsOwnCAIsAPlace(t *testing.T) {
+func TestBucketWorksWithObjectLockAndOwnCA(t *testing.T) {
 	b := newLockedBucket(t, true)
 	p, err := openBucket(t, b.url, "AWS_DEFAULT_REGION=home-1", "AWS_CA_BUNDLE="+b.ca)
 	must(t, err)
 	testPlace(t, p)
 }
 
-func TestAKeyThatMayNotDeleteKeepsEveryCopy(t *testing.T) {
+func TestKeyWithoutDeletePermissionKeepsEveryCopy(t *testing.T) {
 	b := newLockedBucket(t, false)
 	p, err := openBucket(t, b.url, "region = home-1", "ca_bundle = "+b.ca)
 	must(t, err)
@@ -98,7 +98,7 @@ func TestAKeyThatMayNotDeleteKeepsEveryCopy(t *testing.T) {
 	}
 }
 
-func TestAMissingSettingOfABucketIsNamed(t *testing.T) {
+func TestMissingBucketSettingIsNamed(t *testing.T) {
 	b := newLockedBucket(t, true)
 	for _, c := range []struct{ address, lines, want string }{
 		{b.url, "region=home-1", "AWS_CA_BUNDLE="},
@@ -118,7 +118,7 @@ func TestAMissingSettingOfABucketIsNamed(t *testing.T) {
 }
 
 // Signing a URL with a known region sends no request.
-func TestTheBucketMayBeInTheHostName(t *testing.T) {
+func TestBucketMayBeInHostName(t *testing.T) {
 	for _, c := range []struct{ address, line, bucket, folder string }{
 		{address: "https://eu.s3.example.org/mine/a", line: "", bucket: "mine", folder: "eu.s3.example.org/mine/a/"},
 		{

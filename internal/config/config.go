@@ -40,7 +40,7 @@ func Read(name string, v any) (*File, error) {
 	var unknown *textfile.Error
 	if errors.As(err, &unknown) {
 		f := &File{name: name, broken: true}
-		f.add(unknown.Line, textfile.HowToSave)
+		f.addFault(unknown.Line, textfile.HowToSave)
 		return f, nil
 	}
 	if err != nil {
@@ -60,7 +60,7 @@ func Parse(name string, data []byte, v any) *File {
 	var doc yaml.Node
 	if err := yaml.Unmarshal(data, &doc); err != nil {
 		for _, m := range yamlsyntax.Explain(data, err, func(string) bool { return true }) {
-			f.add(m.Line, m.Message)
+			f.addFault(m.Line, m.Message)
 		}
 		f.broken = true
 		return f
@@ -88,7 +88,7 @@ func Parse(name string, data []byte, v any) *File {
 	}
 
 	if _, second, err := yamlsyntax.Document(data); second != nil || err != nil {
-		f.add(0, "the file has a second YAML document: remove the ---")
+		f.addFault(0, "the file has a second YAML document: remove the ---")
 	}
 	return f
 }
@@ -105,10 +105,10 @@ func (f *File) addYAMLError(text string) {
 		_, _ = fmt.Sscan(m[1], &line) // the pattern matched only digits
 		text = m[2]
 	}
-	f.add(line, unknownKey.ReplaceAllString(text, "unknown key $1"))
+	f.addFault(line, unknownKey.ReplaceAllString(text, "unknown key $1"))
 }
 
-func (f *File) add(line int, text string) {
+func (f *File) addFault(line int, text string) {
 	where := f.name
 	if line > 0 {
 		where = fmt.Sprintf("%s:%d", f.name, line)
@@ -118,8 +118,8 @@ func (f *File) add(line int, text string) {
 
 // Errorf adds an error about the value of a key ("port", "etcd.ca"), with its line.
 func (f *File) Errorf(key, format string, args ...any) {
-	line, _ := f.find(key)
-	f.add(line, key+": "+fmt.Sprintf(format, args...))
+	line, _ := f.findLine(key)
+	f.addFault(line, key+": "+fmt.Sprintf(format, args...))
 }
 
 // Require adds an error when the value of a key is empty. The line is that of the key, or of the
@@ -128,17 +128,17 @@ func (f *File) Require(key, value string) {
 	if value != "" || f.broken {
 		return
 	}
-	line, there := f.find(key)
+	line, there := f.findLine(key)
 	if there {
-		f.add(line, key+" is empty")
+		f.addFault(line, key+" is empty")
 		return
 	}
-	f.add(line, key+" is missing")
+	f.addFault(line, key+" is missing")
 }
 
-// find returns the line of a key. If the key is missing, it returns the line of the innermost
+// findLine returns the line of a key. If the key is missing, it returns the line of the innermost
 // section that exists.
-func (f *File) find(key string) (line int, there bool) {
+func (f *File) findLine(key string) (line int, there bool) {
 	n := f.root
 	for part := range strings.SplitSeq(key, ".") {
 		var next *yaml.Node

@@ -56,7 +56,7 @@ func TestParseKeepsDefaultsAndResolvesRelativePaths(t *testing.T) {
 	}
 }
 
-func TestFaultsComeTogetherWithTheirLines(t *testing.T) {
+func TestFaultsAreReportedTogetherWithLines(t *testing.T) {
 	for _, c := range []struct {
 		name, text string
 		want       []string
@@ -101,7 +101,7 @@ func TestFaultsComeTogetherWithTheirLines(t *testing.T) {
 	}
 }
 
-func TestReadingAFileThatIsNotThere(t *testing.T) {
+func TestReadMissingFile(t *testing.T) {
 	dir := t.TempDir()
 	if _, err := config.Read(filepath.Join(dir, "none.yaml"), &settings{}); !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "--config FILE") {
 		t.Errorf("Read = %v, want ErrNotExist with a hint at --config", err)

@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-func TestACommandLineOfADaemon(t *testing.T) {
+func TestDaemonCommandLine(t *testing.T) {
 	errRun := errors.New("the address is taken")
 	for _, c := range []struct {
 		name, args, out, log string

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func TestADaemonKnowsWhyItWasStarted(t *testing.T) {
+func TestDaemonKnowsItsStartReason(t *testing.T) {
 	was := record{Version: "1.0", Boot: "a", Up: time.Hour, Ended: "terminated signal received"}
 	is := record{Version: "1.0", Boot: "a", Up: 2 * time.Hour}
 	with := func(r record, change func(*record)) record { change(&r); return r }

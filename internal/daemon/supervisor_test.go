@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/daemon"
 )
 
-// systemd listens as the service manager does, and gives what it is told.
-func systemd(t *testing.T) (hears func() string) {
+// fakeSystemd listens as the service manager does, and gives what it is told.
+func fakeSystemd(t *testing.T) (hears func() string) {
 	t.Helper()
 	socket := filepath.Join(t.TempDir(), "notify")
 	c, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
@@ -36,8 +36,8 @@ func systemd(t *testing.T) (hears func() string) {
 	}
 }
 
-func TestSystemdIsToldWhenADaemonIsReadyLivesAndEnds(t *testing.T) {
-	hears := systemd(t)
+func TestSystemdIsNotifiedOfReadinessLivenessAndStop(t *testing.T) {
+	hears := fakeSystemd(t)
 	t.Setenv("WATCHDOG_USEC", "20000")
 	s := daemon.SystemdSupervisor(slog.New(slog.DiscardHandler))
 	s.Ready("host pve1")
@@ -53,7 +53,7 @@ func TestSystemdIsToldWhenADaemonIsReadyLivesAndEnds(t *testing.T) {
 	}
 }
 
-func TestTheWatchdogOfAnotherProcessIsNotFed(t *testing.T) {
+func TestWatchdogOfAnotherProcessIsNotFed(t *testing.T) {
 	t.Setenv("WATCHDOG_USEC", "20000")
 	t.Setenv("WATCHDOG_PID", "1")
 	if beat, _ := daemon.SystemdSupervisor(slog.New(slog.DiscardHandler)).WatchdogTicks(); beat != nil {
@@ -76,7 +76,7 @@ func TestNotificationsAreSkippedWithoutSystemd(t *testing.T) {
 	}
 }
 
-func TestTheLogSaysWhyADaemonStopped(t *testing.T) {
+func TestLogSaysWhyDaemonStopped(t *testing.T) {
 	var log strings.Builder
 	cmd := daemon.Command("hl-x", "An example", "x.yaml", func(ctx context.Context, _ string, _ *slog.Logger) error {
 		<-ctx.Done()

@@ -47,7 +47,7 @@ func AddressIn(text string) string {
 func AddressScript(r Role, own []netip.Addr, server netip.Addr, restart bool) string {
 	var edits []string
 	if len(own) > 0 {
-		edits = append(edits, "s|^node-ip:.*|node-ip: "+commas(own)+"|")
+		edits = append(edits, "s|^node-ip:.*|node-ip: "+joinWithCommas(own)+"|")
 	}
 	if server.IsValid() {
 		edits = append(edits, "s|^server:.*|server: "+ServerURL(server)+"|")
@@ -64,6 +64,6 @@ func PeerURL(a netip.Addr) string {
 	return "https://" + netip.AddrPortFrom(a, EtcdPeerPort).String()
 }
 
-func commas(list []netip.Addr) string {
+func joinWithCommas(list []netip.Addr) string {
 	return strings.Trim(strings.ReplaceAll(fmt.Sprint(list), " ", ","), "[]")
 }

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestAMembersConfigGetsOtherAddresses runs the very script, with a file of its own.
-func TestAMembersConfigGetsOtherAddresses(t *testing.T) {
+// TestAddressScriptRewritesNodeIPAndServer runs the very script, with a file of its own.
+func TestAddressScriptRewritesNodeIPAndServer(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.yaml")
 	text := "disable:\n- servicelb\nnode-ip: 192.0.2.11,2001:db8::11\nnode-name: k3s-1\nserver: \"https://192.0.2.12:6443\"\n"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

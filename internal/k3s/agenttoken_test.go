@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestOnlyAnotherPasswordOfNodeIsAnAgentToken(t *testing.T) {
+func TestAgentTokenNeedsDistinctNodePassword(t *testing.T) {
 	prefix := "K10" + strings.Repeat("a", 64) + "::"
 	for file, want := range map[string]bool{"": false, prefix + "server:s": false, prefix + "server:rotated": false, prefix + "node:s": false, prefix + "node:a:b\n": true} {
 		token, got := SeparateAgentToken(NewSecret(prefix+"server:s"), NewSecret(file))
@@ -21,7 +21,7 @@ func TestOnlyAnotherPasswordOfNodeIsAnAgentToken(t *testing.T) {
 	}
 }
 
-func TestAnAgentTokenIsNeverOutdated(t *testing.T) {
+func TestAgentTokenIsNeverOutdated(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "token")
 	for token, want := range map[string]bool{"K10a::node:old": false, "K10a::server:old": true, "old": true} {
 		if err := os.WriteFile(file, []byte(token+"\n"), 0o600); err != nil {

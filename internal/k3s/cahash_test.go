@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// authority makes a CA, below another one unless over is nil.
-func authority(t *testing.T, name string, over *x509.Certificate, overKey *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey) {
+// newAuthority makes a CA, below another one unless over is nil.
+func newAuthority(t *testing.T, name string, over *x509.Certificate, overKey *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -39,11 +39,11 @@ func authority(t *testing.T, name string, over *x509.Certificate, overKey *ecdsa
 	return c, key
 }
 
-func TestTheHashOfACAFileFollowsK3sRule(t *testing.T) {
-	root, rootKey := authority(t, "root", nil, nil)
-	middle, middleKey := authority(t, "intermediate", root, rootKey)
-	server, _ := authority(t, "k3s-server-ca", middle, middleKey)
-	other, _ := authority(t, "other", nil, nil)
+func TestCAFileHashFollowsK3sRule(t *testing.T) {
+	root, rootKey := newAuthority(t, "root", nil, nil)
+	middle, middleKey := newAuthority(t, "intermediate", root, rootKey)
+	server, _ := newAuthority(t, "k3s-server-ca", middle, middleKey)
+	other, _ := newAuthority(t, "other", nil, nil)
 
 	file := func(certs ...*x509.Certificate) []byte {
 		var out []byte

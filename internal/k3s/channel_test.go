@@ -2,7 +2,7 @@ package k3s
 
 import "testing"
 
-func TestAChannelIsStableLatestOrAMinorVersion(t *testing.T) {
+func TestChannelIsStableLatestOrMinorVersion(t *testing.T) {
 	for text, want := range map[string]Channel{
 		"stable": Stable, "latest": Latest, "v1.35": "v1.35", "1.35": "v1.35", "1.40": "v1.40",
 		"": "", "testing": "", "v1": "", "v1.035": "", "v1.35.0": "", "v1.35.0+k3s1": "", "../v1.35": "",
@@ -13,7 +13,7 @@ func TestAChannelIsStableLatestOrAMinorVersion(t *testing.T) {
 	}
 }
 
-func TestAMinorChannelAllowsOnlyItsOwnReleases(t *testing.T) {
+func TestMinorChannelAllowsOnlyItsOwnReleases(t *testing.T) {
 	for _, c := range []struct {
 		channel Channel
 		version string

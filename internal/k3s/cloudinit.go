@@ -28,7 +28,7 @@ var cloudInitFiles = []string{cloudInitDisabled, cloudInitOff, cloudInitConfig, 
 
 var cloudInitChecks = "section cloud-init 5 cat " + cloudInitStatus + "\n" +
 	"section cloud-init-result 5 cat " + cloudInitResult + "\n" +
-	lookFor("cloud-init-files", cloudInitFiles)
+	fileCheckSection("cloud-init-files", cloudInitFiles)
 
 // AwaitCloudInitScript waits up to two seconds for cloud-init to finish. It polls, because
 // cloud-init sends no event; cloud-init status --wait polls the same file.
@@ -73,7 +73,7 @@ func readCloudInit(sections map[string]Section) Reading[CloudInit] {
 		return known(CloudInit{Status: "disabled"})
 	}
 
-	text, reason := read(sections, "cloud-init", 0)
+	text, reason := readSection(sections, "cloud-init", 0)
 	if reason != "" {
 		switch s := sections["cloud-init"]; {
 		case s.Exit != 1 || !strings.Contains(s.Text, "No such file or directory"):

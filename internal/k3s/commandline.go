@@ -28,7 +28,7 @@ func (v Values) add(key string, values ...string) {
 					v[key] = append(v[key], part)
 				}
 			}
-		case repeatable(key):
+		case isRepeatable(key):
 			v[key] = append(v[key], value)
 		default:
 			v[key] = []string{value}
@@ -53,7 +53,7 @@ func parseFlags(args []string) (flags, ignored Values) {
 		}
 
 		key = cmp.Or(flagAliases["-"+key], key)
-		needsValue := flagTable[key].kind != "" || secretKey(key)
+		needsValue := flagTable[key].kind != "" || isSecretKey(key)
 		switch {
 		case hasValue:
 		case !IsBoolean(key) && i+1 < len(args) && (needsValue || !strings.HasPrefix(args[i+1], "-")):

@@ -56,7 +56,7 @@ func ConfigYAML(c Config) ([]byte, error) {
 	}
 	maps.Copy(out, OfRole(c.Role, c.User))
 	if len(c.NodeIPs) > 0 {
-		out["node-ip"] = commas(c.NodeIPs)
+		out["node-ip"] = joinWithCommas(c.NodeIPs)
 	}
 
 	var labels []string

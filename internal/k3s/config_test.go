@@ -15,7 +15,7 @@ import (
 
 var update = flag.Bool("update", false, "write the goldens anew")
 
-func golden(t *testing.T, name, got string) {
+func checkGolden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	if *update {
@@ -34,9 +34,9 @@ func golden(t *testing.T, name, got string) {
 	}
 }
 
-// homelab is the k3s.config of the example, with keys that an agent knows and
+// exampleConfig is the k3s.config of the example, with keys that an agent knows and
 // keys that it does not.
-func homelab() map[string]any {
+func exampleConfig() map[string]any {
 	return map[string]any{
 		"disable":               []string{"servicelb"},
 		"write-kubeconfig-mode": "0644",
@@ -53,22 +53,22 @@ func TestConfigFiles(t *testing.T) {
 	servers := []netip.Addr{addr("192.168.4.212"), addr("192.168.4.210"), addr("192.168.4.210"), {}}
 	for name, c := range map[string]Config{
 		"config-first-server.yaml": {Role: Server, Init: true, NodeName: "k3s-1", NodeIPs: []netip.Addr{addr("192.168.4.210")},
-			Labels: map[string]string{"node-role.homelab/quorum-only": "true", "a": ""}, Servers: servers, Endpoint: "192.168.4.79", User: homelab()},
+			Labels: map[string]string{"node-role.homelab/quorum-only": "true", "a": ""}, Servers: servers, Endpoint: "192.168.4.79", User: exampleConfig()},
 		"config-server.yaml": {Role: Server, Join: addr("192.168.4.210"), NodeName: "k3s-2", NodeIPs: []netip.Addr{addr("192.168.4.212"), addr("fd00::212")},
-			Servers: servers, Endpoint: "192.168.4.79", User: homelab()},
+			Servers: servers, Endpoint: "192.168.4.79", User: exampleConfig()},
 		"config-agent.yaml": {Role: Agent, Join: addr("fd00::1"), NodeName: "k3s-3", Labels: map[string]string{"gpu": "nvidia"},
-			Servers: servers, Endpoint: "192.168.4.79", User: homelab()},
+			Servers: servers, Endpoint: "192.168.4.79", User: exampleConfig()},
 		"config-least.yaml": {Role: Server, Init: true, NodeName: "123"},
 	} {
 		got, err := ConfigYAML(c)
 		if err != nil {
 			t.Fatalf("%s: ConfigYAML: %v", name, err)
 		}
-		golden(t, name, string(got))
+		checkGolden(t, name, string(got))
 	}
 }
 
-func TestANodeHasAnAddressOfEachFamilyOfItsPods(t *testing.T) {
+func TestNodeHasAddressOfEachPodIPFamily(t *testing.T) {
 	both := []netip.Addr{addr("fe80::1"), addr("192.0.2.11"), addr("2001:db8::11")}
 	for _, c := range []struct {
 		cidr any
@@ -146,7 +146,7 @@ func TestRewriteKubeconfigSetsServerAndName(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	golden(t, "kubeconfig.yaml", string(got))
+	checkGolden(t, "kubeconfig.yaml", string(got))
 
 	again, err := RewriteKubeconfig(got, ServerURL(addr("fd00::1")), "other")
 	if err != nil {
@@ -172,7 +172,7 @@ func TestRewriteKubeconfigSetsServerAndName(t *testing.T) {
 	}
 }
 
-func TestMembersShareOnlySettingsThatAreTheSame(t *testing.T) {
+func TestNodesShareOnlyEqualSettings(t *testing.T) {
 	known := KnownSettings{}
 	for _, text := range []string{"debug: true\nnode-name: a\n", "debug: true\nnode-name: b\n", "debug: false\nnode-name: a\n"} {
 		if got := known.Of(text); !maps.Equal(got, Settings(text)) {

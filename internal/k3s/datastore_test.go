@@ -6,7 +6,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-func TestTheDatastoreIsTheOneThatK3sWouldChoose(t *testing.T) {
+func TestDatastoreMatchesChoiceOfK3s(t *testing.T) {
 	external := &Installation{Role: Server, settings: Values{"datastore-endpoint": {"postgres://db"}}}
 	for name, c := range map[string]struct {
 		etcd Reading[bool]

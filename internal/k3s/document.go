@@ -59,7 +59,7 @@ func ReadManifest(text string) (Manifest, error) {
 		}
 
 		root := doc.Content[0]
-		_, repeated := sizes.of(root)
+		_, repeated := sizes.sizeOf(root)
 		m.Bytes += repeated
 		if m.Bytes-len(text) > MaxManifests {
 			return Manifest{}, ErrManifestSize
@@ -70,7 +70,7 @@ func ReadManifest(text string) (Manifest, error) {
 		}
 		for _, o := range objectsOf(root) {
 			if m.Doubt == nil {
-				m.Doubt = o.doubt()
+				m.Doubt = o.checkLikelyMistakes()
 			}
 			if o.Name != "" {
 				m.Objects = append(m.Objects, o)
@@ -88,8 +88,8 @@ func ReadManifest(text string) (Manifest, error) {
 // expansion holds the expanded size of each node with an anchor.
 type expansion map[*yaml.Node]int
 
-// of returns a node's expanded size, and how much of that comes from aliases. Both stop above MaxManifests.
-func (e expansion) of(n *yaml.Node) (size, repeated int) {
+// sizeOf returns a node's expanded size, and how much of that comes from aliases. Both stop above MaxManifests.
+func (e expansion) sizeOf(n *yaml.Node) (size, repeated int) {
 	const tooLarge = MaxManifests + 1
 	if n.Kind == yaml.AliasNode {
 		size, known := e[n.Alias]
@@ -101,7 +101,7 @@ func (e expansion) of(n *yaml.Node) (size, repeated int) {
 
 	size = len(n.Value) + 1
 	for _, child := range n.Content {
-		s, r := e.of(child)
+		s, r := e.sizeOf(child)
 		size = min(size+s, tooLarge)
 		repeated = min(repeated+r, tooLarge)
 	}
@@ -114,14 +114,14 @@ func (e expansion) of(n *yaml.Node) (size, repeated int) {
 // valueOf returns the value of a key in a mapping, or nil. It follows aliases and merge keys. Of two
 // equal keys the last one counts, as in k3s: Helm charts produce such files.
 func valueOf(n *yaml.Node, key string) *yaml.Node {
-	n = resolved(n)
+	n = resolveAlias(n)
 	if n == nil || n.Kind != yaml.MappingNode {
 		return nil
 	}
 
 	var merged []*yaml.Node
 	for i := len(n.Content) - 2; i >= 0; i -= 2 {
-		switch k, v := n.Content[i], resolved(n.Content[i+1]); {
+		switch k, v := n.Content[i], resolveAlias(n.Content[i+1]); {
 		case k.Value == key:
 			return v
 		case k.Tag == "!!merge" && v.Kind == yaml.SequenceNode:
@@ -139,7 +139,7 @@ func valueOf(n *yaml.Node, key string) *yaml.Node {
 	return nil
 }
 
-func resolved(n *yaml.Node) *yaml.Node {
+func resolveAlias(n *yaml.Node) *yaml.Node {
 	if n != nil && n.Kind == yaml.AliasNode {
 		return n.Alias
 	}

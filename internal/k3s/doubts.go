@@ -8,10 +8,10 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// doubt returns why an object will not do what its author meant, or nil. It quotes no value, because the
+// checkLikelyMistakes returns why an object will not do what its author meant, or nil. It quotes no value, because the
 // object may be a Secret.
-func (o Object) doubt() error {
-	n := resolved(o.node)
+func (o Object) checkLikelyMistakes() error {
+	n := resolveAlias(o.node)
 	if second := secondKind(n); second != nil {
 		return fmt.Errorf("line %d: kind appears twice, so only the last object is deployed; put --- between objects", second.Line)
 	}
@@ -19,7 +19,7 @@ func (o Object) doubt() error {
 		return fmt.Errorf("line %d: {{ }} templates are not rendered, so k3s cannot deploy the file; write the value itself", t.Line)
 	}
 
-	_, guarded := guard(o)
+	_, guarded := guardInsertion(o)
 	switch {
 	case o.Name == "" && !strings.HasSuffix(o.Kind, "List"):
 		return fmt.Errorf("line %d: the object has no metadata.name, which k3s needs to deploy it", n.Line)
@@ -67,7 +67,7 @@ func (o Object) Digest() uint64 {
 	h.SetSeed(digestSeed)
 	var write func(n *yaml.Node)
 	write = func(n *yaml.Node) {
-		n = resolved(n)
+		n = resolveAlias(n)
 		_, _ = h.WriteString(n.Value) // never fails
 		for _, child := range n.Content {
 			write(child)

@@ -195,10 +195,10 @@ var rules = []rule{
 // matching line in it. If no rule matches, the result is FailureOther with the last line that looks
 // like an error.
 func Classify(text string, w FailureContext) Failure {
-	all := starts(text)
+	all := splitByStart(text)
 	for _, sure := range []bool{true, false} {
 		for _, lines := range slices.Backward(all) {
-			if f, ok := explain(lines, w, sure); ok {
+			if f, ok := matchFailure(lines, w, sure); ok {
 				return f
 			}
 		}
@@ -211,31 +211,31 @@ func Classify(text string, w FailureContext) Failure {
 			return f
 		}
 	}
-	f.Line = clip(lastOf(strings.Split(text, "\n")))
+	f.Line = shortenAndMask(lastNonBlankLine(strings.Split(text, "\n")))
 	return f
 }
 
 // ClassifyJournal diagnoses a failure from the journal of the unit's latest start. ok is false if
 // no rule matches.
 func ClassifyJournal(journal string, w FailureContext) (f Failure, ok bool) {
-	all := starts(journal)
-	if f, ok = explain(all[len(all)-1], w, true); ok {
+	all := splitByStart(journal)
+	if f, ok = matchFailure(all[len(all)-1], w, true); ok {
 		return f, ok
 	}
-	return explain(all[len(all)-1], w, false)
+	return matchFailure(all[len(all)-1], w, false)
 }
 
 // LostEtcdLog reports whether one of the last two starts in the journal ended because etcd's log was too short. The
 // latest start may not have got that far yet.
 func LostEtcdLog(journal string) bool {
-	all := starts(journal)
-	f, _ := explain(slices.Concat(all[max(0, len(all)-2):]...), FailureContext{}, true)
+	all := splitByStart(journal)
+	f, _ := matchFailure(slices.Concat(all[max(0, len(all)-2):]...), FailureContext{}, true)
 	return f.Kind == FailureLogLost
 }
 
-// starts splits a journal into one list of lines per start, at systemd's "Starting k3s.service -
+// splitByStart splits a journal into one list of lines per start, at systemd's "Starting k3s.service -
 // Lightweight Kubernetes..." (older versions omit the unit's name).
-func starts(text string) [][]string {
+func splitByStart(text string) [][]string {
 	all := [][]string{nil}
 	for line := range strings.SplitSeq(text, "\n") {
 		if strings.HasPrefix(line, "Starting ") && strings.HasSuffix(strings.TrimSpace(line), "Lightweight Kubernetes...") {
@@ -246,9 +246,9 @@ func starts(text string) [][]string {
 	return all
 }
 
-// explain matches the lines of one start against the rules, most specific first. If sure is set, it
+// matchFailure matches the lines of one start against the rules, most specific first. If sure is set, it
 // ignores non-fatal connection errors, which appear at every start.
-func explain(lines []string, w FailureContext, sure bool) (Failure, bool) {
+func matchFailure(lines []string, w FailureContext, sure bool) (Failure, bool) {
 	for _, r := range rules {
 		for _, line := range slices.Backward(lines) {
 			lower := strings.ToLower(line)
@@ -263,7 +263,7 @@ func explain(lines []string, w FailureContext, sure bool) (Failure, bool) {
 			}
 
 			if slices.ContainsFunc(r.texts, func(t string) bool { return strings.Contains(lower, t) }) {
-				return Failure{Kind: r.kind, Reason: w.fill(r.reason), Line: clip(line), Next: w.fillArgs(r.next)}, true
+				return Failure{Kind: r.kind, Reason: w.fill(r.reason), Line: shortenAndMask(line), Next: w.fillArgs(r.next)}, true
 			}
 		}
 	}
@@ -279,13 +279,13 @@ func lastError(lines []string) string {
 		lower := strings.ToLower(line)
 		in := func(t string) bool { return strings.Contains(lower, t) }
 		if slices.ContainsFunc([]string{"[error]", "fatal", "error"}, in) && !slices.ContainsFunc(consequences, in) {
-			return clip(line)
+			return shortenAndMask(line)
 		}
 	}
 	return ""
 }
 
-func lastOf(lines []string) string {
+func lastNonBlankLine(lines []string) string {
 	for _, line := range slices.Backward(lines) {
 		if strings.TrimSpace(line) != "" {
 			return line
@@ -322,8 +322,8 @@ func (c FailureContext) fill(s string) string {
 	return strings.NewReplacer("{guest}", c.Guest, "{node}", c.Node, "{server}", server).Replace(s)
 }
 
-// clip shortens a line to 300 characters, and masks tokens in it.
-func clip(line string) string {
+// shortenAndMask shortens a line to 300 characters, and masks tokens in it.
+func shortenAndMask(line string) string {
 	line = maskTokens(strings.TrimSpace(line))
 	if runes := []rune(line); len(runes) > 300 {
 		return string(runes[:300]) + "…"

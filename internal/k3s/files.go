@@ -21,8 +21,8 @@ type File struct {
 	Path    string
 	Text    string
 	From    string // a path on the host to copy, instead of Text
-	// stated is Text without our additions; "" if the file never has any.
-	stated string
+	// originalText is Text without our additions; "" if the file never has any.
+	originalText string
 }
 
 // Sum returns a short digest of what the Spec states, for detecting changes. It omits our additions, because
@@ -30,7 +30,7 @@ type File struct {
 func (f File) Sum() string {
 	h := sha256.New()
 	_, _ = io.WriteString(h, f.From+"\x00")
-	for text := cmp.Or(f.stated, f.Text); text != ""; text = text[min(len(text), 1<<16):] { // in pieces, because a manifest can be large
+	for text := cmp.Or(f.originalText, f.Text); text != ""; text = text[min(len(text), 1<<16):] { // in pieces, because a manifest can be large
 		_, _ = io.WriteString(h, text[:min(len(text), 1<<16)])
 	}
 	return hex.EncodeToString(h.Sum(nil)[:8])
@@ -42,7 +42,7 @@ func (f File) Is(sum string) bool {
 	if sum == f.Sum() {
 		return true
 	}
-	return f.stated != "" && sum == File{Text: f.Text}.Sum()
+	return f.originalText != "" && sum == File{Text: f.Text}.Sum()
 }
 
 // kernelSetting names the sysctl file that protect-kernel-defaults in k3s.config requires.
@@ -85,7 +85,7 @@ func (x Extras) Files(r Role) []File {
 		all = append(all, File{Setting: "registries", Path: RegistriesPath, Text: x.Registries, From: x.RegistriesFile})
 	}
 	if len(x.Env) > 0 {
-		all = append(all, File{Setting: "env", Path: "/etc/default/" + r.Unit(), Text: envText(x.fullEnv()), stated: envText(x.Env)})
+		all = append(all, File{Setting: "env", Path: "/etc/default/" + r.Unit(), Text: envText(x.fullEnv()), originalText: envText(x.Env)})
 	}
 	if protectsKernel(x.Config) {
 		all = append(all, File{Setting: kernelSetting, Path: kernelPath, Text: kernelSettings})

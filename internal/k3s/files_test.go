@@ -23,7 +23,7 @@ func TestFilesBesideTheConfiguration(t *testing.T) {
 			t.Error(f.Setting, "is not known as one that has a file")
 		}
 	}
-	golden(t, "files-server.txt", b.String())
+	checkGolden(t, "files-server.txt", b.String())
 
 	if all := x.Files(Agent); len(all) != 4 || all[1].Path != "/etc/default/k3s-agent" {
 		t.Errorf("files of a worker = %v, want 4, of which the second is /etc/default/k3s-agent", all)

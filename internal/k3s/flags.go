@@ -54,8 +54,8 @@ func splitsAtCommas(key string) bool {
 	return flagTable[key].kind == setFlag || flagTable[key].kind == addressFlag
 }
 
-// repeatable is true for an unknown flag, so that none of its values is lost.
-func repeatable(key string) bool {
+// isRepeatable is true for an unknown flag, so that none of its values is lost.
+func isRepeatable(key string) bool {
 	return flagTable[key].kind != boolFlag && flagTable[key].kind != valueFlag
 }
 

@@ -35,7 +35,7 @@ func ParseProcess(out []byte) (Process, error) {
 	sections := ParseSections(out)
 	var texts []string
 	for _, name := range []string{"life", "boot-id", "time"} {
-		text, reason := read(sections, name, 0)
+		text, reason := readSection(sections, name, 0)
 		if reason != "" {
 			return Process{}, errors.New(reason)
 		}

@@ -10,7 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-func TestOnlyWhatThePresentKubeletReportedCounts(t *testing.T) {
+func TestReportsCountOnlyFromCurrentKubelet(t *testing.T) {
 	at := func(second int) time.Time { return time.Unix(1_000_000+int64(second), 0) }
 	for name, tc := range map[string]struct {
 		change func(*Process, *Node)
@@ -73,7 +73,7 @@ func TestCriticalSettingsAreComparedAsK3sDoes(t *testing.T) {
 	}
 }
 
-func TestAListOfPodRangesNeedsItsAddressesToo(t *testing.T) {
+func TestPodRangeListNeedsMatchingAddresses(t *testing.T) {
 	var config map[string]any
 	if err := yaml.Unmarshal([]byte("cluster-cidr: [10.42.0.0/16, 'fd00:42::/56']"), &config); err != nil {
 		t.Fatal(err)

@@ -73,7 +73,7 @@ func parseBucket(text string) (b bucket, ok bool) {
 	return bucket{bound, count}, boundErr == nil && countErr == nil && plausible
 }
 
-func (f Fsyncs) sameBounds(other Fsyncs) bool {
+func (f Fsyncs) hasSameBounds(other Fsyncs) bool {
 	return slices.EqualFunc(f, other, func(a, b bucket) bool { return a.bound == b.bound })
 }
 
@@ -138,7 +138,7 @@ func (d EtcdDisk) Known(now time.Time) bool { return d.P99 > 0 && now.Sub(d.read
 
 // With returns the judgement after a further reading.
 func (d EtcdDisk) With(reading Fsyncs, now time.Time) EtcdDisk {
-	if now.Sub(d.readAt) >= fsyncExpiry || !reading.sameBounds(d.last) {
+	if now.Sub(d.readAt) >= fsyncExpiry || !reading.hasSameBounds(d.last) {
 		return EtcdDisk{P99: reading.p99(), readAt: now, last: reading}
 	}
 

@@ -39,7 +39,7 @@ func TestFsyncsOfARealEtcdAreSubtracted(t *testing.T) {
 	}
 }
 
-func TestOnlyAWholeHistogramIsAReading(t *testing.T) {
+func TestHistogramMustBeComplete(t *testing.T) {
 	for buckets, valid := range map[string]bool{
 		`le="0.5"} 1.234567e+06;le="+Inf"} 1.234568e+06`: true,
 		`le="0.5"} 1`:                          false,
@@ -58,7 +58,7 @@ func TestOnlyAWholeHistogramIsAReading(t *testing.T) {
 
 // A story has a letter for every two minutes: the writes are fast, middling (400 ms) or Slow, or etcd is idle or down. After
 // R it has Restarted, and is slow. The verdict after each is fine (.), Slow or unknown (?).
-func TestADiskIsSlowOnlyWhenThatLasts(t *testing.T) {
+func TestDiskIsSlowOnlyIfLatencyLasts(t *testing.T) {
 	for name, c := range map[string]struct{ story, want string }{
 		"it begins and ends":           {"fSSSSSSSffffffffff", "......SSSSSSSSS..."},
 		"a backup of four minutes":     {"fSSfffff", "........"},

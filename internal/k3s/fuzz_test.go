@@ -31,15 +31,15 @@ func FuzzGuestTexts(f *testing.F) {
 		if v, err := ParseVersion(s); err == nil && strings.ContainsAny(v.String(), " '\"$`;\n") {
 			t.Fatalf("version %q", v)
 		}
-		if got, ok := unquoted(quote(s)); !ok || got != s {
+		if got, ok := shellUnquote(quote(s)); !ok || got != s {
 			t.Fatalf("%q is quoted as %s, which a shell reads as %q", s, quote(s), got)
 		}
 	})
 }
 
-// unquoted returns what a POSIX shell makes of one word of single quotes and escaped quotes;
+// shellUnquote returns what a POSIX shell makes of one word of single quotes and escaped quotes;
 // ok is false for anything that it would look into or that is more than a word.
-func unquoted(word string) (text string, ok bool) {
+func shellUnquote(word string) (text string, ok bool) {
 	var b strings.Builder
 	for word != "" {
 		switch {

@@ -145,7 +145,7 @@ func (g *guest) exec(ctx context.Context, args []string) error {
 	return nil
 }
 
-func data(t *testing.T, name string) string {
+func readTestdata(t *testing.T, name string) string {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join("testdata", name))
 	if err != nil {
@@ -154,7 +154,7 @@ func data(t *testing.T, name string) string {
 	return string(b)
 }
 
-func TestAFileIsWrittenInOneStepAndNeverReadableInBetween(t *testing.T) {
+func TestFileIsWrittenAtomicallyAndPrivately(t *testing.T) {
 	g := &guest{stdin: "K10::secret\n", commands: map[string]reply{"mkdir": {}, "chmod": {}, "mv": {}}}
 	g.run(t, WriteFileScript(TokenPath, 0o600))
 	want := []string{"mkdir -p /etc/rancher/k3s", "umask 077", "cat", "chmod 0600 /etc/rancher/k3s/token.hl-new", "mv -f /etc/rancher/k3s/token.hl-new /etc/rancher/k3s/token"}
@@ -175,14 +175,14 @@ func TestAFileIsWrittenInOneStepAndNeverReadableInBetween(t *testing.T) {
 	}
 }
 
-func TestTheInstallScriptIsRunWithNothingButTheRole(t *testing.T) {
+func TestInstallScriptGetsOnlyTheRole(t *testing.T) {
 	g := &guest{commands: map[string]reply{
 		"date +%s":                            {"1797559680\n", 0},
 		"sh -c sh /var/lib/hl/k3s-install.sh": {"[INFO]  Using v1.35.0+k3s1 as release\n", 0},
 		"systemctl is-active k3s":             {"active\n", 0},
 		"journalctl -u k3s --since @1797559680 -n 200 --no-pager -o cat": {"Node ready\n", 0},
 	}}
-	got := ParseInstall(g.run(t, InstallScript(Install{Role: Server, Version: version(t, "v1.35.0+k3s1"), Timeout: 9 * time.Minute})))
+	got := ParseInstall(g.run(t, InstallScript(Install{Role: Server, Version: mustParseVersion(t, "v1.35.0+k3s1"), Timeout: 9 * time.Minute})))
 	want := Installed{Active: true, Unit: "active", Output: "[INFO]  Using v1.35.0+k3s1 as release", Journal: "Node ready"}
 	if got != want {
 		t.Errorf("installation of a server = %+v, want %+v", got, want)
@@ -196,7 +196,7 @@ func TestTheInstallScriptIsRunWithNothingButTheRole(t *testing.T) {
 		"systemctl":  {"activating\n", 3},
 		"journalctl": {"Waiting to retrieve agent configuration; server is not ready", 0},
 	}}
-	got = ParseInstall(g.run(t, InstallScript(Install{Role: Agent, Version: version(t, "v1.35.0+k3s1"), Skip: SkipAll})))
+	got = ParseInstall(g.run(t, InstallScript(Install{Role: Agent, Version: mustParseVersion(t, "v1.35.0+k3s1"), Skip: SkipAll})))
 	want = Installed{Exit: 124, TimedOut: true, Unit: "activating", Output: "[INFO]  systemd: Starting k3s-agent", Journal: "Waiting to retrieve agent configuration; server is not ready"}
 	if got != want {
 		t.Errorf("installation that times out = %+v, want %+v", got, want)
@@ -288,7 +288,7 @@ func TestCleanScriptConfirmsThatTheDataIsGone(t *testing.T) {
 	}
 }
 
-func TestNothingIsDeletedThroughAMount(t *testing.T) {
+func TestDeletionNeverCrossesAMount(t *testing.T) {
 	const volume = "/var/lib/kubelet/pods/1/volumes/kubernetes.io~nfs/photos"
 	for name, c := range map[string]struct {
 		mounts, rancher string
@@ -325,7 +325,7 @@ func TestNothingIsDeletedThroughAMount(t *testing.T) {
 	}
 }
 
-func TestANodeIsDeletedWithinADeadline(t *testing.T) {
+func TestNodeDeletionHasDeadline(t *testing.T) {
 	g := &guest{commands: map[string]reply{"k3s": {"node \"a\" deleted\n", 0}}}
 	g.run(t, DeleteNodeScript("a'; rm -rf /", 30*time.Second))
 	if want := []string{"k3s kubectl delete node a'; rm -rf / --ignore-not-found --timeout=30s"}; !slices.Equal(g.ran, want) {

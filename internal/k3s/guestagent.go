@@ -15,7 +15,7 @@ type GuestAgentInstall struct {
 }
 
 func readGuestAgent(sections map[string]Section) GuestAgentInstall {
-	text, reason := read(sections, "guest-agent", 0)
+	text, reason := readSection(sections, "guest-agent", 0)
 	if reason != "" {
 		return GuestAgentInstall{}
 	}

@@ -45,13 +45,13 @@ type Installation struct {
 
 // readInstallation returns nil if homelab has installed k3s, or if the guest has no unit that runs k3s.
 func readInstallation(sections map[string]Section, userFiles []string) (in *Installation, unknown string) {
-	heading, _ := read(sections, "installation", 0)
+	heading, _ := readSection(sections, "installation", 0)
 	words := strings.Fields(heading)
 	if len(words) < 2 {
 		return nil, ""
 	}
-	unit, noUnit := read(sections, "installation-unit", 0)
-	files, noFiles := read(sections, "installation-files", 0)
+	unit, noUnit := readSection(sections, "installation-unit", 0)
+	files, noFiles := readSection(sections, "installation-files", 0)
 	if unknown = cmp.Or(noUnit, noFiles); unknown != "" {
 		return nil, "the unit and the configuration files of k3s could not be read" // the reason could quote a secret
 	}
@@ -66,7 +66,7 @@ func readInstallation(sections map[string]Section, userFiles []string) (in *Inst
 	in.readSettings(in.flags)
 
 	if units := slices.Compact(slices.Sorted(slices.Values(words[1:]))); len(units) > 1 {
-		in.refuse("k3s has several units that run or are enabled (%s)", strings.Join(units, ", "))
+		in.addObstacle("k3s has several units that run or are enabled (%s)", strings.Join(units, ", "))
 	}
 	switch standardUnit := in.Unit == in.Role.Unit() && len(in.flags)+len(in.obstacles) == 0; {
 	case in.files[movingPath] != "":
@@ -84,7 +84,7 @@ func (in *Installation) Foreign() bool {
 	return in != nil && in.Layout != homelabv1.K3SLayout_K3S_LAYOUT_MANAGED
 }
 
-func (in *Installation) refuse(format string, args ...any) {
+func (in *Installation) addObstacle(format string, args ...any) {
 	in.obstacles = append(in.obstacles, fmt.Sprintf(format, args...))
 }
 
@@ -95,14 +95,14 @@ var specifier = regexp.MustCompile(`%[a-zA-Z]\b`)
 func (in *Installation) readCommand() Values {
 	argv := in.unit.command(in.Unit, in.env)
 	if len(argv) < 2 || path.Base(argv[0]) != "k3s" || argv[1] != string(in.Role) {
-		in.refuse("the unit %s does not run \"k3s %s\" directly, so the flags of k3s are unknown", in.Unit, in.Role)
+		in.addObstacle("the unit %s does not run \"k3s %s\" directly, so the flags of k3s are unknown", in.Unit, in.Role)
 		return Values{}
 	}
 	if argv[0] != BinaryPath {
-		in.refuse("the k3s binary is %s, and homelab expects %s", argv[0], BinaryPath)
+		in.addObstacle("the k3s binary is %s, and homelab expects %s", argv[0], BinaryPath)
 	}
 	if slices.ContainsFunc(argv, specifier.MatchString) {
-		in.refuse("the command line of the unit %s contains a systemd specifier", in.Unit)
+		in.addObstacle("the command line of the unit %s contains a systemd specifier", in.Unit)
 	}
 
 	// A variable that only carries arguments has no effect of its own.
@@ -132,14 +132,14 @@ var unsupportedSettings = []string{"data-dir", "https-listen-port", "supervisor-
 func (in *Installation) readSettings(flags Values) {
 	config := cmp.Or(in.env["K3S_CONFIG_FILE"], flags.Get("config"), ConfigPath)
 	if config != ConfigPath && in.files[config] == "" {
-		in.refuse("the configuration file %s could not be read", config)
+		in.addObstacle("the configuration file %s could not be read", config)
 	}
 
 	in.settings = Values{}
 	for _, file := range slices.Sorted(maps.Keys(in.files)) {
 		if file == config || isDropIn(config, file) {
 			if err := in.settings.addFile(in.files[file]); err != nil {
-				in.refuse("%s %v", file, err)
+				in.addObstacle("%s %v", file, err)
 			}
 		}
 	}
@@ -158,7 +158,7 @@ func (in *Installation) readSettings(flags Values) {
 
 	for _, key := range unsupportedSettings {
 		if value := in.settings.Get(key); value != "" && !Redundant(key, value) {
-			in.refuse("%s is %s, which homelab does not support", key, value)
+			in.addObstacle("%s is %s, which homelab does not support", key, value)
 		}
 	}
 }

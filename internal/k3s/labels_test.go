@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestATaintIsItsKeyAndItsEffect(t *testing.T) {
+func TestTaintIsIdentifiedByKeyAndEffect(t *testing.T) {
 	const hard, soft = "gpu=yes:NoSchedule", "gpu=yes:PreferNoSchedule"
 	for name, tc := range map[string]struct{ have, want, had, words string }{
 		"another effect":           {have: hard, want: soft, had: hard, words: "gpu=yes:PreferNoSchedule gpu:NoSchedule-"},

@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// installed returns the installation in a guest with that output of systemctl cat, and those files.
-func installed(t *testing.T, roleAndUnits, unit string, files map[string]string) *Installation {
+// newInstallation returns the installation in a guest with that output of systemctl cat, and those files.
+func newInstallation(t *testing.T, roleAndUnits, unit string, files map[string]string) *Installation {
 	t.Helper()
 	dump := "/proc/sys/kernel/hostname:Box\n"
 	for file, text := range files {
@@ -63,7 +63,7 @@ func TestEffectiveSettingsCombineAllSources(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			in := installed(t, "server k3s", serverUnit+c.command, c.files)
+			in := newInstallation(t, "server k3s", serverUnit+c.command, c.files)
 			c.want["node-name"] = []string{"box"}
 			if diff := cmp.Diff(c.want, in.settings); diff != "" {
 				t.Errorf("settings (-want +got):\n%s", diff)
@@ -84,7 +84,7 @@ func TestUnsafeLayoutsAreObstacles(t *testing.T) {
 		{units: "server k3s", unit: "ExecStart=/opt/bin/k3s server", want: "/opt/bin/k3s"},
 		{units: "server k3s", unit: "ExecStart=/root/start.sh", want: "flags of k3s are unknown"},
 	} {
-		if got := installed(t, c.units, c.unit, nil).obstacles; len(got) != 1 || !strings.Contains(got[0], c.want) {
+		if got := newInstallation(t, c.units, c.unit, nil).obstacles; len(got) != 1 || !strings.Contains(got[0], c.want) {
 			t.Errorf("want one obstacle with %q, got %q", c.want, got)
 		}
 	}
@@ -92,7 +92,7 @@ func TestUnsafeLayoutsAreObstacles(t *testing.T) {
 
 func TestSecretsSurviveATakeoverAndAreNeverDescribed(t *testing.T) {
 	secret := "x" + strconv.Itoa(os.Getpid()) + "x"
-	in := installed(t, "server k3s", serverUnit+"server --token "+secret+" --etcd-s3-secret-key="+secret+"\nRequiresMountsFor=/data", map[string]string{
+	in := newInstallation(t, "server k3s", serverUnit+"server --token "+secret+" --etcd-s3-secret-key="+secret+"\nRequiresMountsFor=/data", map[string]string{
 		"/etc/default/k3s": "HTTP_PROXY=http://me:" + secret + "@proxy\nK3S_DATASTORE_ENDPOINT=" + secret,
 		RegistriesPath:     "configs: {r: {auth: {auth: " + secret + "}}}",
 	})
@@ -118,7 +118,7 @@ func TestSecretsSurviveATakeoverAndAreNeverDescribed(t *testing.T) {
 	}
 }
 
-func TestALayoutIsManagedOnlyWhileItIsAsTheTakeoverLeftIt(t *testing.T) {
+func TestLayoutIsManagedOnlyIfUnchangedSinceTakeover(t *testing.T) {
 	for _, c := range []struct {
 		name, command string
 		files         map[string]string
@@ -129,7 +129,7 @@ func TestALayoutIsManagedOnlyWhileItIsAsTheTakeoverLeftIt(t *testing.T) {
 		{name: "the old tool wrote its flags again", command: "server --debug", files: map[string]string{ConfigPath: header, managedPath: "k3s"}, foreign: true},
 		{name: "the old tool wrote its file again", command: "server", files: map[string]string{ConfigPath: "debug: true", managedPath: "k3s"}, foreign: true},
 	} {
-		if got := installed(t, "server k3s", serverUnit+c.command, c.files).Foreign(); got != c.foreign {
+		if got := newInstallation(t, "server k3s", serverUnit+c.command, c.files).Foreign(); got != c.foreign {
 			t.Errorf("%s: foreign is %t, want %t", c.name, got, c.foreign)
 		}
 	}
@@ -137,11 +137,11 @@ func TestALayoutIsManagedOnlyWhileItIsAsTheTakeoverLeftIt(t *testing.T) {
 
 func TestTakeoverDropsOnlyWhatK3sIgnores(t *testing.T) {
 	const unit = "agent --new-flag a --new-flag b --debug false --kubelet-arg x=1\nLimitNOFILE=99\nEnvironment=K3S_KUBECONFIG_MODE=644"
-	in := installed(t, "agent k3s", serverUnit+unit, nil)
+	in := newInstallation(t, "agent k3s", serverUnit+unit, nil)
 	expect.DeepEqual(t, "settings", in.settings, Values{"new-flag": {"a", "b"}, "debug": {"true"}, "node-name": {"box"}})
 	expect.DeepEqual(t, "ignored", in.Description().GetIgnored(), []string{"--kubelet-arg", "K3S_KUBECONFIG_MODE"})
 	expect.DeepEqual(t, "unknown", in.settings.UnknownFlags(Agent), []string{"new-flag"})
-	expect.Contains(t, in.unit.additions(), "LimitNOFILE=99")
+	expect.Contains(t, in.unit.extraDirectives(), "LimitNOFILE=99")
 }
 
 func TestConfigModeHidesSecrets(t *testing.T) {

@@ -31,8 +31,8 @@ func (s fieldSet) keys() (keys []string) {
 	return keys
 }
 
-// byHand returns the keys that somebody has set with kubectl.
-func (m managedFields) byHand() (labels, annotations []string) {
+// keysSetByKubectl returns the keys that somebody has set with kubectl.
+func (m managedFields) keysSetByKubectl() (labels, annotations []string) {
 	for _, entry := range m {
 		if strings.HasPrefix(entry.Manager, "kubectl") {
 			labels = append(labels, entry.Fields.Metadata.Labels.keys()...)
@@ -42,9 +42,9 @@ func (m managedFields) byHand() (labels, annotations []string) {
 	return labels, annotations
 }
 
-// cordonedBy returns the field manager of the cordon, or "" if there is none. If there are several,
+// cordonManager returns the field manager of the cordon, or "" if there is none. If there are several,
 // it prefers a manager other than ours.
-func (m managedFields) cordonedBy() (manager string) {
+func (m managedFields) cordonManager() (manager string) {
 	for _, entry := range m {
 		if entry.Fields.Spec.Unschedulable != nil && (manager == "" || manager == FieldManager) {
 			manager = entry.Manager

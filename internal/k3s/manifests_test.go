@@ -36,7 +36,7 @@ func TestObjectsThatStoreDataAreGuarded(t *testing.T) {
 	}
 }
 
-func TestWhatLeavesAManifestIsGoneOrMoved(t *testing.T) {
+func TestObjectsRemovedFromManifestAreGoneOrMoved(t *testing.T) {
 	const (
 		space = "---\n{apiVersion: v1, kind: Namespace, metadata: {name: db}}\n"
 		claim = "---\n{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: photos, namespace: db}}\n"
@@ -64,7 +64,7 @@ func TestWhatLeavesAManifestIsGoneOrMoved(t *testing.T) {
 	}
 }
 
-func TestOnlyObjectsThatDoNotExistMayFailToBeLabelled(t *testing.T) {
+func TestLabellingMayFailOnlyForMissingObjects(t *testing.T) {
 	const missing = "Error from server (NotFound): namespaces \"no\" not found\n"
 	for stderr, want := range map[string]bool{
 		missing: true,
@@ -81,7 +81,7 @@ func TestOnlyObjectsThatDoNotExistMayFailToBeLabelled(t *testing.T) {
 	}
 }
 
-func TestAManifestThatLosesAnExclamationMarkIsDoubted(t *testing.T) {
+func TestManifestThatLosesExclamationMarkGetsWarning(t *testing.T) {
 	const head = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"
 	for value, doubted := range map[string]bool{
 		"! test -e /a":             true,

@@ -74,11 +74,11 @@ func (u Unit) Halted() bool {
 // ParseUnits reads the output of UnitsScript for one role.
 func ParseUnits(out []byte, r Role) (Unit, error) {
 	sections := ParseSections(out)
-	active, reason := read(sections, "active-"+string(r))
+	active, reason := readSection(sections, "active-"+string(r))
 	if reason == "" && !slices.Contains(unitStates, active) {
 		reason = "unexpected output of systemctl" + lastLine(active)
 	}
-	enabled, why := read(sections, "enabled-"+string(r))
+	enabled, why := readSection(sections, "enabled-"+string(r))
 	if reason == "" {
 		reason = why
 	}
@@ -110,7 +110,7 @@ const LocalVolumesScript = scriptEnv + "if [ -d " + StorageDir + " ]; then ls -A
 // a secret.
 var secretWords = []string{"token", "-secret", "password", "access-key", "vpn-auth", "datastore-endpoint"}
 
-func secretKey(key string) bool {
+func isSecretKey(key string) bool {
 	key = strings.ToLower(key)
 	return slices.ContainsFunc(secretWords, func(w string) bool { return strings.Contains(key, w) })
 }
@@ -126,7 +126,7 @@ var printConfigSh string
 // readConfig returns the configuration as YAML with sorted keys, so that two servers can be
 // compared. As a safeguard, it filters out secrets again.
 func readConfig(sections map[string]Section) Reading[string] {
-	text, reason := read(sections, "config", 0)
+	text, reason := readSection(sections, "config", 0)
 	if reason != "" {
 		return unknown[string](reason)
 	}
@@ -136,7 +136,7 @@ func readConfig(sections map[string]Section) Reading[string] {
 	}
 
 	for key := range m {
-		if secretKey(key) {
+		if isSecretKey(key) {
 			delete(m, key)
 		}
 	}

@@ -44,9 +44,9 @@ secrets-encryption: true
 vpn-auth: name=tailscale,joinKey=hunter2
 flannel-backend: vxlan`
 
-// TestNoSecretOfAConfigLeavesTheGuest runs the very script, with the machine's own
+// TestConfigSecretsStayInGuest runs the very script, with the machine's own
 // shell and a file of its own.
-func TestNoSecretOfAConfigLeavesTheGuest(t *testing.T) {
+func TestConfigSecretsStayInGuest(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.yaml")
 	if err := os.WriteFile(file, []byte(secretConfig), 0o600); err != nil {
 		t.Fatal(err)
@@ -126,5 +126,5 @@ func TestScriptsQuoteNodeNames(t *testing.T) {
 		}
 	}
 
-	golden(t, "units.sh", UnitsScript)
+	checkGolden(t, "units.sh", UnitsScript)
 }

@@ -20,7 +20,7 @@ type Mount struct {
 }
 
 func readMounts(sections map[string]Section) Reading[[]Mount] {
-	text, reason := read(sections, "mounts", 0)
+	text, reason := readSection(sections, "mounts", 0)
 	if reason != "" {
 		return unknown[[]Mount](reason)
 	}

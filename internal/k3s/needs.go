@@ -32,7 +32,7 @@ type Needs struct {
 
 func readNeeds(sections map[string]Section) Needs {
 	var n Needs
-	text, _ := read(sections, "space")
+	text, _ := readSection(sections, "space")
 	for line := range strings.SplitSeq(text, "\n") {
 		fields := strings.Fields(line)
 		if len(fields) < 6 {
@@ -44,19 +44,19 @@ func readNeeds(sections map[string]Section) Needs {
 		}
 	}
 
-	text, _ = read(sections, "time", 0)
+	text, _ = readSection(sections, "time", 0)
 	if seconds, err := strconv.ParseInt(text, 10, 64); err == nil {
 		n.Time = time.Unix(seconds, 0)
 	}
 
-	text, _ = read(sections, "certificate") // not every version of k3s has all files, and the exit code of cat varies
+	text, _ = readSection(sections, "certificate") // not every version of k3s has all files, and the exit code of cat varies
 	n.ValidUntil = EarliestExpiry([]byte(text))
 
-	text, reason := read(sections, "restarts", 0)
+	text, reason := readSection(sections, "restarts", 0)
 	n.Stopped = reason == ""
 	n.Restarts, _ = strconv.Atoi(text)
-	n.Log, _ = read(sections, "log", 0)
-	n.KillMode, _ = read(sections, "kill-mode", 0)
+	n.Log, _ = readSection(sections, "log", 0)
+	n.KillMode, _ = readSection(sections, "kill-mode", 0)
 	return n
 }
 

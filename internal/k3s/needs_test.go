@@ -14,7 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestWhatK3sNeedsIsRead(t *testing.T) {
+func TestK3sNeedsAreParsed(t *testing.T) {
 	until := time.Date(2027, 1, 2, 3, 4, 5, 0, time.UTC)
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -51,7 +51,7 @@ func TestWhatK3sNeedsIsRead(t *testing.T) {
 	}
 }
 
-func TestTheEarliestCertificateCounts(t *testing.T) {
+func TestEarliestCertificateCounts(t *testing.T) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)

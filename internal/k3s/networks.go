@@ -43,7 +43,7 @@ func BalancerPools(manifest string) (all []string) {
 		switch o.Kind {
 		case metalLB:
 			for _, item := range items("addresses") {
-				all = append(all, resolved(item).Value)
+				all = append(all, resolveAlias(item).Value)
 			}
 		case cilium:
 			for _, item := range items("blocks") {

@@ -88,7 +88,7 @@ func ParseNodes(data []byte) ([]Node, error) {
 		if item.Metadata.Name == "" || otherKind {
 			return nil, errors.New("list of nodes: one of them is not a Node")
 		}
-		nodes = append(nodes, item.node())
+		nodes = append(nodes, item.toNode())
 	}
 
 	slices.SortFunc(nodes, func(a, b Node) int { return cmp.Compare(a.Name, b.Name) })
@@ -129,13 +129,13 @@ type nodeObject struct {
 	} `json:"status"`
 }
 
-func (o *nodeObject) node() Node {
+func (o *nodeObject) toNode() Node {
 	labels := o.Metadata.Labels
 	annotations := o.Metadata.Annotations
 	n := Node{
 		Name: o.Metadata.Name, UID: o.Metadata.UID,
 		Ready: Unknown, ReadyReason: "it has no Ready condition",
-		Version: o.Status.Info.Kubelet, Cordoned: o.Spec.Unschedulable, CordonedBy: o.Metadata.Managed.cordonedBy(),
+		Version: o.Status.Info.Kubelet, Cordoned: o.Spec.Unschedulable, CordonedBy: o.Metadata.Managed.cordonManager(),
 		BootID: o.Status.Info.BootID, MachineID: o.Status.Info.MachineID,
 		Server:   isSet(labels, labelControlPlane) || isSet(labels, labelMaster),
 		EtcdName: annotations[etcdAnnotation+"node-name"],
@@ -178,7 +178,7 @@ func (o *nodeObject) node() Node {
 	slices.Sort(n.Labels)
 	slices.Sort(n.Taints)
 
-	labelsByHand, annotationsByHand := o.Metadata.Managed.byHand()
+	labelsByHand, annotationsByHand := o.Metadata.Managed.keysSetByKubectl()
 	n.LabelsByHand = labelsByHand
 	n.Annotations = returningAnnotations(annotations, annotationsByHand)
 	return n

@@ -123,7 +123,7 @@ func Guarded(text string) string {
 
 	var edits []insertion
 	for _, o := range objects {
-		if edit, ok := guard(o); ok {
+		if edit, ok := guardInsertion(o); ok {
 			edits = append(edits, edit)
 		}
 	}
@@ -131,7 +131,7 @@ func Guarded(text string) string {
 		return text
 	}
 
-	guarded := insert(text, edits)
+	guarded := applyInsertions(text, edits)
 	after, err := ObjectsIn(guarded)
 	same := func(a, b Object) bool { return a.ID() == b.ID() && a.Stays == b.Stays }
 	if err != nil || !slices.EqualFunc(objects, after, same) {
@@ -140,9 +140,9 @@ func Guarded(text string) string {
 	return guarded
 }
 
-// insert makes the edits in one pass. It returns text unchanged if a position does not exist, as
+// applyInsertions makes the edits in one pass. It returns text unchanged if a position does not exist, as
 // with line breaks other than \n.
-func insert(text string, edits []insertion) string {
+func applyInsertions(text string, edits []insertion) string {
 	slices.SortFunc(edits, func(a, b insertion) int { return cmp.Or(a.line-b.line, a.column-b.column) })
 	edits = slices.Compact(edits) // an alias repeats an object
 
@@ -170,9 +170,9 @@ func insert(text string, edits []insertion) string {
 	return b.String() + text[copied:]
 }
 
-// guard returns the insertion that adds PruneLabel and guardLabel to an object. It writes them as
+// guardInsertion returns the insertion that adds PruneLabel and guardLabel to an object. It writes them as
 // JSON, which is valid in both block and flow YAML.
-func guard(o Object) (edit insertion, ok bool) {
+func guardInsertion(o Object) (edit insertion, ok bool) {
 	if !o.ID().StoresData() || o.metadata == nil || o.metadata.Anchor != "" || valueOf(o.metadata, "<<") != nil {
 		return edit, false
 	}

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/crypto/scrypt"
 )
 
-func TestAPasswordIsComparedWithItsSecret(t *testing.T) {
+func TestPasswordIsComparedWithItsSecret(t *testing.T) {
 	password := rand.Text()
 	derived, err := scrypt.Key([]byte(password), []byte{0xab}, 16, 8, 1, 64)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 // for each file that exists, and an error for each missing file.
 var files = []string{BinaryPath, EtcdMember, SQLite, AgentData, Server.Uninstall(), Agent.Uninstall()}
 
-var lookForFiles = lookFor("files", files)
+var filesSection = fileCheckSection("files", files)
 
 // The health checks for a guest. Each group is also a separate script, for callers that cannot wait
 // for a slow check. ParseProbe parses the output of any of these scripts. Every command has its own
@@ -28,7 +28,7 @@ server_code=$code
 section unit-agent 5 systemctl is-active "$agent_unit"
 # shellcheck disable=SC2034 # needs.sh uses the code
 agent_code=$code
-` + lookForFiles + `section version 10 k3s --version
+` + filesSection + `section version 10 k3s --version
 ` + tokenSection + configSection + userFileChecks
 	nodesCheck = sh.WithArgs(nodesSh, strings.Fields(NodesAndVolumes)...)
 	noK3sCheck = `if [ ! -e ` + BinaryPath + ` ] && [ ! -e /etc/rancher ] && [ ! -e /var/lib/rancher ]; then
@@ -62,8 +62,8 @@ read -r boot </proc/sys/kernel/random/boot_id && printf '@@hl begin boot\n%s\n@@
 //go:embed scripts/nodes.sh
 var nodesSh string
 
-// lookFor returns the section that checks which files exist.
-func lookFor(name string, files []string) string {
+// fileCheckSection returns the section that checks which files exist.
+func fileCheckSection(name string, files []string) string {
 	return "section " + name + " 5 ls -d " + strings.Join(files, " ") + "\n"
 }
 
@@ -137,9 +137,9 @@ func ParseProbe(out []byte) (Probe, error) {
 	}
 
 	var p Probe
-	p.Hostname = oneWord(sections, "hostname")
-	p.MachineID = oneWord(sections, "machine-id")
-	p.BootID = oneWord(sections, "boot").Value
+	p.Hostname = readWord(sections, "hostname")
+	p.MachineID = readWord(sections, "machine-id")
+	p.BootID = readWord(sections, "boot").Value
 	p.CloudInit = readCloudInit(sections)
 	p.Addresses = readAddresses(sections)
 	p.Mounts = readMounts(sections)
@@ -157,7 +157,7 @@ func ParseProbe(out []byte) (Probe, error) {
 
 	p.ServerUnit = readUnit(sections, "unit-server")
 	p.AgentUnit = readUnit(sections, "unit-agent")
-	p.ServerData = either(found[EtcdMember], found[SQLite])
+	p.ServerData = eitherTrue(found[EtcdMember], found[SQLite])
 	p.Datastore = readDatastore(found, installation)
 	p.HasSQLiteFile = found[SQLite].Value
 	p.AgentData = found[AgentData]
@@ -165,15 +165,15 @@ func ParseProbe(out []byte) (Probe, error) {
 	p.AgentUninstall = found[Agent.Uninstall()]
 
 	p.Config = readConfig(sections)
-	sum, _ := read(sections, "token-sum", 0)
+	sum, _ := readSection(sections, "token-sum", 0)
 	p.TokenID = tokenIDOfSum(sum)
-	root, _ := read(sections, "root", 0)
+	root, _ := readSection(sections, "root", 0)
 	p.MappedRoot = root != ""
 	p.Needs = readNeeds(sections)
 	p.VolumeFolders = readVolumeFolders(sections)
 	p.Nodes, p.Volumes = readNodes(sections)
 
-	if _, reason := read(sections, "no-k3s", 0); reason == "" {
+	if _, reason := readSection(sections, "no-k3s", 0); reason == "" {
 		p.Version = known("")
 		p.ServerUnit = known("inactive")
 		p.AgentUnit = known("inactive")
@@ -183,8 +183,8 @@ func ParseProbe(out []byte) (Probe, error) {
 	return p, nil
 }
 
-func oneWord(sections map[string]Section, name string) Reading[string] {
-	text, reason := read(sections, name, 0)
+func readWord(sections map[string]Section, name string) Reading[string] {
+	text, reason := readSection(sections, name, 0)
 	switch {
 	case reason != "":
 		return unknown[string](reason)
@@ -200,7 +200,7 @@ func readVersion(sections map[string]Section, binary Reading[bool]) Reading[stri
 	if commandNotFound && binary.Known && !binary.Value {
 		return known("")
 	}
-	text, reason := read(sections, "version", 0)
+	text, reason := readSection(sections, "version", 0)
 	if reason != "" {
 		return unknown[string](reason)
 	}
@@ -215,7 +215,7 @@ var unitStates = []string{"active", "reloading", "inactive", "failed", "activati
 
 // readUnit ignores the exit code, which is 3 for inactive and 4 for a missing unit.
 func readUnit(sections map[string]Section, name string) Reading[string] {
-	text, reason := read(sections, name)
+	text, reason := readSection(sections, name)
 	switch {
 	case reason != "":
 		return unknown[string](reason)
@@ -233,7 +233,7 @@ func readFiles(sections map[string]Section) map[string]Reading[bool] {
 // error, its state is unknown.
 func readPaths(sections map[string]Section, name string, files []string) map[string]Reading[bool] {
 	found := map[string]Reading[bool]{}
-	text, reason := read(sections, name)
+	text, reason := readSection(sections, name)
 	lines := strings.Split(text, "\n")
 	for _, file := range files {
 		if reason != "" {
@@ -252,7 +252,7 @@ func readPath(section string, lines []string, file string) Reading[bool] {
 		switch {
 		case line == file:
 			return known(true)
-		case !mentions(line, file):
+		case !mentionsFile(line, file):
 		case strings.Contains(strings.ToLower(line), "no such file or directory"):
 			return known(false)
 		default:
@@ -262,9 +262,9 @@ func readPath(section string, lines []string, file string) Reading[bool] {
 	return unknown[bool](section + ": ls does not list " + file)
 }
 
-// mentions reports whether a line names exactly this file. A line about k3s-uninstall.sh does not
+// mentionsFile reports whether a line names exactly this file. A line about k3s-uninstall.sh does not
 // match the k3s binary.
-func mentions(line, file string) bool {
+func mentionsFile(line, file string) bool {
 	for rest := line; ; {
 		at := strings.Index(rest, file)
 		if at < 0 {
@@ -277,8 +277,8 @@ func mentions(line, file string) bool {
 	}
 }
 
-// either returns true when a or b is true, and false only when both are known to be false.
-func either(a, b Reading[bool]) Reading[bool] {
+// eitherTrue returns true when a or b is true, and false only when both are known to be false.
+func eitherTrue(a, b Reading[bool]) Reading[bool] {
 	switch {
 	case a.Known && a.Value, !a.Known && !(b.Known && b.Value):
 		return a
@@ -302,9 +302,9 @@ func decodeJSON(text string, into any) error {
 	return errors.New("the output contains no JSON")
 }
 
-// ownInterface reports whether k3s, a CNI or a container runtime created the interface. Addresses on
+// isClusterInterface reports whether k3s, a CNI or a container runtime created the interface. Addresses on
 // such an interface do not identify the guest.
-func ownInterface(name string) bool {
+func isClusterInterface(name string) bool {
 	for _, prefix := range []string{"lo", "cni", "flannel", "veth", "docker", "kube-", "cali", "tunl", "vxlan.cali", "wireguard.cali", "cilium", "lxc", "nodelocaldns"} {
 		if strings.HasPrefix(name, prefix) {
 			return true
@@ -314,7 +314,7 @@ func ownInterface(name string) bool {
 }
 
 func readAddresses(sections map[string]Section) Reading[[]Address] {
-	text, reason := read(sections, "addresses", 0)
+	text, reason := readSection(sections, "addresses", 0)
 	if reason != "" {
 		return unknown[[]Address](reason)
 	}
@@ -335,7 +335,7 @@ func readAddresses(sections map[string]Section) Reading[[]Address] {
 
 	list := []Address{}
 	for _, link := range links {
-		if link.Type == "loopback" || ownInterface(link.Name) {
+		if link.Type == "loopback" || isClusterInterface(link.Name) {
 			continue
 		}
 
@@ -357,7 +357,7 @@ func readAddresses(sections map[string]Section) Reading[[]Address] {
 }
 
 func readNodes(sections map[string]Section) (Reading[[]Node], Reading[Volumes]) {
-	text, reason := read(sections, "nodes", 0)
+	text, reason := readSection(sections, "nodes", 0)
 	if reason != "" {
 		return unknown[[]Node](reason), unknown[Volumes](reason)
 	}

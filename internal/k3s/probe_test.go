@@ -16,23 +16,23 @@ var comparePrefix = cmp.Comparer(func(a, b netip.Prefix) bool { return a == b })
 
 var lsCloudInit = "ls -d " + strings.Join(cloudInitFiles, " ")
 
-func missing(file string) string {
+func missingFileOutput(file string) string {
 	return "ls: cannot access '" + file + "': No such file or directory\n"
 }
 
-// server is a healthy server.
-func server(t *testing.T) *guest {
+// healthyServer is a healthy server.
+func healthyServer(t *testing.T) *guest {
 	return &guest{commands: map[string]reply{
 		"cat /proc/sys/kernel/hostname":   {"k3s-2\n", 0},
 		"cat /etc/machine-id":             {"0123456789abcdef0123456789abcdef\n", 0},
-		"cat /run/cloud-init/status.json": {data(t, "cloud-init.json"), 0},
+		"cat /run/cloud-init/status.json": {readTestdata(t, "cloud-init.json"), 0},
 		"cat /run/cloud-init/result.json": {`{"v1": {"datasource": "x", "errors": []}}`, 0},
-		lsCloudInit:                       {cloudInitProgram + "\n" + cloudInitConfig + "\n" + cloudInitOnce + "\n" + missing(cloudInitDisabled) + missing(cloudInitOff), 2},
+		lsCloudInit:                       {cloudInitProgram + "\n" + cloudInitConfig + "\n" + cloudInitOnce + "\n" + missingFileOutput(cloudInitDisabled) + missingFileOutput(cloudInitOff), 2},
 		"cat /etc/fstab": {"LABEL=root / ext4 defaults 0 1\n" + diskslot.Device("scsi1") + " /srv/a ext4 nofail,x-homelab 0 2\n" +
 			diskslot.Device("scsi2") + " /srv/b xfs x-homelab,noatime 0 2\n" + diskslot.Device("scsi3") + " /srv/c xfs nofail 0 2", 0},
 		"mountpoint -q /srv/a":          {"", 0},
 		"mountpoint -q /srv/b":          {"", 32},
-		"ip -j addr":                    {data(t, "addr.json"), 0},
+		"ip -j addr":                    {readTestdata(t, "addr.json"), 0},
 		"k3s --version":                 {"k3s version v1.35.0+k3s1 (c2b2f0d1)\ngo version go1.25.1\n", 0},
 		"systemctl is-active k3s":       {"active\n", 0},
 		"systemctl is-active k3s-agent": {"inactive\n", 4},
@@ -40,11 +40,11 @@ func server(t *testing.T) *guest {
 		"ls": {BinaryPath + "\n" + EtcdMember + "\n" + AgentData + "\n/usr/local/bin/k3s-uninstall.sh\n" +
 			"ls: cannot access '/var/lib/rancher/k3s/server/db/state.db': No such file or directory\n" +
 			"ls: /usr/local/bin/k3s-agent-uninstall.sh: No such file or directory\n", 2},
-		"k3s kubectl get nodes,persistentvolumes -o json --show-managed-fields --request-timeout=8s": {"Warning: unavailable\n" + data(t, "nodes.json"), 0},
+		"k3s kubectl get nodes,persistentvolumes -o json --show-managed-fields --request-timeout=8s": {"Warning: unavailable\n" + readTestdata(t, "nodes.json"), 0},
 	}}
 }
 
-func probe(t *testing.T, g *guest) Probe {
+func runProbe(t *testing.T, g *guest) Probe {
 	t.Helper()
 	p, err := ParseProbe(g.run(t, ProbeScript))
 	if err != nil {
@@ -54,8 +54,8 @@ func probe(t *testing.T, g *guest) Probe {
 }
 
 func TestProbeReadsEverySectionOfAHealthyServer(t *testing.T) {
-	got := probe(t, server(t))
-	nodes, err := ParseNodes([]byte(data(t, "nodes.json")))
+	got := runProbe(t, healthyServer(t))
+	nodes, err := ParseNodes([]byte(readTestdata(t, "nodes.json")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,13 +85,13 @@ func TestProbeReadsEverySectionOfAHealthyServer(t *testing.T) {
 }
 
 func TestProbeFindsNoK3sDataInAFreshGuest(t *testing.T) {
-	g := server(t)
+	g := healthyServer(t)
 	delete(g.commands, "k3s --version")
 	delete(g.commands, "k3s kubectl get nodes,persistentvolumes -o json --show-managed-fields --request-timeout=8s")
 	g.commands["systemctl is-active k3s"] = reply{"inactive\n", 4}
 	g.commands["ls"] = reply{gone, 2}
 
-	got := probe(t, g)
+	got := runProbe(t, g)
 	if diff := cmp.Diff([]Reading[bool]{known(false), known(false), known(false), known(false)},
 		[]Reading[bool]{got.ServerData, got.AgentData, got.ServerUninstall, got.AgentUninstall}); diff != "" {
 		t.Errorf("data and uninstall scripts (-want +got):\n%s", diff)
@@ -107,7 +107,7 @@ func TestProbeFindsNoK3sDataInAFreshGuest(t *testing.T) {
 	}
 }
 
-func TestAGuestWithoutAnyK3sStartsNoProgram(t *testing.T) {
+func TestGuestWithoutK3sStartsNoProgram(t *testing.T) {
 	g := &guest{}
 	p, err := ParseProbe(ExplainMissing(K3sIfAnyScript, g.run(t, K3sIfAnyScript), ""))
 	if err != nil {
@@ -126,7 +126,7 @@ func TestAGuestWithoutAnyK3sStartsNoProgram(t *testing.T) {
 		t.Errorf("AgentUnit = %+v, want %+v", p.AgentUnit, want)
 	}
 
-	g = server(t)
+	g = healthyServer(t)
 	g.files = map[string]string{"/var/lib/rancher": ""}
 	p, err = ParseProbe(g.run(t, K3sIfAnyScript))
 	if err != nil {
@@ -137,7 +137,7 @@ func TestAGuestWithoutAnyK3sStartsNoProgram(t *testing.T) {
 	}
 }
 
-func TestACheckSaysWhyItsSectionsAreMissing(t *testing.T) {
+func TestCheckSaysWhySectionsAreMissing(t *testing.T) {
 	out := ExplainMissing(SystemScript, []byte("@@hl begin hostname\nk3s-1\n\n@@hl end hostname 0\n@@hl begin machine-id\n01"), "no response within 5s")
 	p, err := ParseProbe(append(out, ExplainMissing(K3sScript, nil, "sudo: a password is required")...))
 	if err != nil {
@@ -154,7 +154,7 @@ func TestACheckSaysWhyItsSectionsAreMissing(t *testing.T) {
 }
 
 // Whatever is missing or fails, that and only that is unknown, with the reason.
-func TestWhatCannotBeSeenIsUnknown(t *testing.T) {
+func TestUnobservableValuesAreUnknown(t *testing.T) {
 	ioError := strings.Replace(gone, "member': No such file or directory", "member': Input/output error", 1)
 	for name, c := range map[string]struct {
 		command string
@@ -234,9 +234,9 @@ func TestWhatCannotBeSeenIsUnknown(t *testing.T) {
 			want: "nodes: list of nodes: the response is not a list",
 		},
 	} {
-		g := server(t)
+		g := healthyServer(t)
 		g.commands[c.command] = c.reply
-		if got := c.reason(probe(t, g)); got != c.want {
+		if got := c.reason(runProbe(t, g)); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
@@ -249,22 +249,22 @@ func TestServerDataIsAbsentOnlyIfBothDatastoresAreAbsent(t *testing.T) {
 	for _, c := range []struct{ a, b, want Reading[bool] }{
 		{yes, no, yes}, {no, yes, yes}, {no, no, no}, {yes, unseen, yes}, {unseen, yes, yes}, {no, unseen, unseen}, {unseen, no, unseen}, {unseen, unseen, unseen},
 	} {
-		if got := either(c.a, c.b); got != c.want {
+		if got := eitherTrue(c.a, c.b); got != c.want {
 			t.Errorf("either(%+v, %+v) = %+v, want %+v", c.a, c.b, got, c.want)
 		}
 	}
 }
 
 func TestCloudInitsStateIsReadFromItsFiles(t *testing.T) {
-	done := data(t, "cloud-init.json")
+	done := readTestdata(t, "cloud-init.json")
 	final := `"modules-final":{"errors":[],"start":17.0,"finished":null}`
 	const noFile = "cat: /run/cloud-init/x.json: No such file or directory\n"
-	none := missing(cloudInitProgram) + missing(cloudInitConfig) + missing(cloudInitOnce) + missing(cloudInitDisabled) + missing(cloudInitOff)
+	none := missingFileOutput(cloudInitProgram) + missingFileOutput(cloudInitConfig) + missingFileOutput(cloudInitOnce) + missingFileOutput(cloudInitDisabled) + missingFileOutput(cloudInitOff)
 
 	there := func(files ...string) reply {
 		out := none
 		for _, f := range files {
-			out = strings.Replace(out, missing(f), f+"\n", 1)
+			out = strings.Replace(out, missingFileOutput(f), f+"\n", 1)
 		}
 		return reply{out, 2}
 	}
@@ -317,20 +317,20 @@ func TestCloudInitsStateIsReadFromItsFiles(t *testing.T) {
 			want: unknown[CloudInit]("cloud-init: its status file cannot be read: the output contains no JSON"),
 		},
 	} {
-		g := server(t)
+		g := healthyServer(t)
 		g.commands["cat "+cloudInitStatus] = c.status
 		g.commands["cat "+cloudInitResult] = c.result
 		g.commands[lsCloudInit] = c.files
 
-		if diff := cmp.Diff(c.want, probe(t, g).CloudInit); diff != "" {
+		if diff := cmp.Diff(c.want, runProbe(t, g).CloudInit); diff != "" {
 			t.Errorf("%s: state of cloud-init (-want +got):\n%s", name, diff)
 		}
 	}
 }
 
-func TestAProbeThatWasCutOffIsKnownUpToThere(t *testing.T) {
-	whole := string(server(t).run(t, ProbeScript))
-	all := probe(t, server(t))
+func TestTruncatedProbeKeepsEarlierSections(t *testing.T) {
+	whole := string(healthyServer(t).run(t, ProbeScript))
+	all := runProbe(t, healthyServer(t))
 
 	for at := 0; at < len(whole); at += 7 {
 		p, err := ParseProbe([]byte(whole[:at]))
@@ -393,16 +393,16 @@ func TestAProbeThatWasCutOffIsKnownUpToThere(t *testing.T) {
 }
 
 func TestScripts(t *testing.T) {
-	golden(t, "probe.sh", ProbeScript)
-	golden(t, "install.sh", InstallScript(Install{Role: Server, Version: version(t, "v1.35.0+k3s1"), Timeout: 10 * time.Minute}))
-	golden(t, "clean.sh", CleanScript(Agent))
-	golden(t, "write-file.sh", WriteFileScript(TokenPath, 0o600))
-	golden(t, "delete-node.sh", DeleteNodeScript("k3s-2", 30*time.Second))
-	golden(t, "etcd-files.sh", EtcdFilesScript)
+	checkGolden(t, "probe.sh", ProbeScript)
+	checkGolden(t, "install.sh", InstallScript(Install{Role: Server, Version: mustParseVersion(t, "v1.35.0+k3s1"), Timeout: 10 * time.Minute}))
+	checkGolden(t, "clean.sh", CleanScript(Agent))
+	checkGolden(t, "write-file.sh", WriteFileScript(TokenPath, 0o600))
+	checkGolden(t, "delete-node.sh", DeleteNodeScript("k3s-2", 30*time.Second))
+	checkGolden(t, "etcd-files.sh", EtcdFilesScript)
 }
 
 func TestNodes(t *testing.T) {
-	nodes, err := ParseNodes([]byte(data(t, "nodes.json")))
+	nodes, err := ParseNodes([]byte(readTestdata(t, "nodes.json")))
 	if err != nil {
 		t.Fatal(err)
 	}

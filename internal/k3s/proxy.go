@@ -14,13 +14,15 @@ type Proxy []string
 
 const noProxy = "NO_PROXY"
 
-// either returns a variable in upper or lower case, because programs differ in which one they read.
-func (x Extras) either(name string) string { return cmp.Or(x.Env[name], x.Env[strings.ToLower(name)]) }
+// envInAnyCase returns a variable in upper or lower case, because programs differ in which one they read.
+func (x Extras) envInAnyCase(name string) string {
+	return cmp.Or(x.Env[name], x.Env[strings.ToLower(name)])
+}
 
 // fullEnv returns Env. If that names a proxy, NO_PROXY also has the addresses in Direct. k3s itself
 // adds only the ranges of pods and services, so its nodes would reach each other through the proxy.
 func (x Extras) fullEnv() map[string]string {
-	if x.either("HTTP_PROXY")+x.either("HTTPS_PROXY") == "" {
+	if x.envInAnyCase("HTTP_PROXY")+x.envInAnyCase("HTTPS_PROXY") == "" {
 		return x.Env
 	}
 	stated := strings.FieldsFunc(x.Env[noProxy]+","+x.Env["no_proxy"], func(r rune) bool { return r == ',' || r == ' ' })
@@ -40,7 +42,7 @@ func (x Extras) fullEnv() map[string]string {
 func (x Extras) Proxy() (p Proxy) {
 	x.Env = x.fullEnv()
 	for _, name := range []string{"HTTP_PROXY", "HTTPS_PROXY", noProxy} {
-		if value := x.either(name); value != "" && (name != noProxy || p != nil) {
+		if value := x.envInAnyCase(name); value != "" && (name != noProxy || p != nil) {
 			p = append(p, name+"="+value, strings.ToLower(name)+"="+value)
 		}
 	}

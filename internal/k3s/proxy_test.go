@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestAProxyIsBypassedForTheSpecsAddresses(t *testing.T) {
+func TestProxyIsBypassedForSpecAddresses(t *testing.T) {
 	x := Extras{Env: map[string]string{"https_proxy": "proxy.lan:3128", "NO_PROXY": ".lan, nas", "no_proxy": "nas,192.0.2.0/24"}, Direct: []string{"192.0.2.0/24", "k3s.lan"}}
 	const direct = ".lan,nas,192.0.2.0/24,localhost,127.0.0.0/8,k3s.lan"
 	file := x.Files(Agent)[0]

@@ -26,7 +26,7 @@ func TestClassifyExplainsRecordedJoinFailures(t *testing.T) {
 		"journal-server-config-mismatch": {FailureConfig, "critical configuration mismatched: flannel-backend", "hlctl k3s status"},
 		"journal-removed-while-running":  {FailureRemoved, "please restart k3s to rejoin the cluster", "hlctl k3s members"},
 	} {
-		text := data(t, "records/"+name+".txt")
+		text := readTestdata(t, "records/"+name+".txt")
 		if in := ParseInstall([]byte(text)); in.Exit >= 0 {
 			text = in.Output + "\n" + in.Journal
 		}
@@ -46,19 +46,19 @@ func TestClassifyExplainsRecordedJoinFailures(t *testing.T) {
 		}
 	}
 
-	if in := ParseInstall([]byte(data(t, "records/install-server-after-stuck-learner.txt"))); in.Exit != 0 || !in.Active {
+	if in := ParseInstall([]byte(readTestdata(t, "records/install-server-after-stuck-learner.txt"))); in.Exit != 0 || !in.Active {
 		t.Errorf("a successful join = %+v, want exit code 0 and an active unit", in)
 	}
 }
 
-func TestAClosedConnectionIsNoReason(t *testing.T) {
+func TestClosedConnectionIsNotReportedAsCause(t *testing.T) {
 	f := Classify("level=error msg=\"disk is full\"\nlevel=error msg=\"accept tcp 127.0.0.1:2381: use of closed network connection\"\nk3s.service: Failed with result 'exit-code'.", FailureContext{})
 	if f.Line != `level=error msg="disk is full"` {
 		t.Errorf("line = %q, want the one about the full disk", f.Line)
 	}
 }
 
-func TestOnlyTheLatestStartExplainsARunningUnit(t *testing.T) {
+func TestRunningUnitIsExplainedOnlyByLatestStart(t *testing.T) {
 	const start = "Starting k3s.service - Lightweight Kubernetes...\n"
 	const removed = "time=x level=info msg=\"This node has been removed from the cluster - please restart k3s to rejoin the cluster\"\n"
 	if f, ok := ClassifyJournal(start+removed, FailureContext{}); !ok || f.Kind != FailureRemoved {
@@ -69,12 +69,12 @@ func TestOnlyTheLatestStartExplainsARunningUnit(t *testing.T) {
 	}
 }
 
-func TestTheNodesOfRealClustersAreRead(t *testing.T) {
+func TestNodesOfRealClustersAreParsed(t *testing.T) {
 	for name, want := range map[string][]string{
 		"nodes-3-servers-1-agent": {"k3s-1 10.77.0.101 k3s-1-dfec5799", "k3s-2 10.77.0.102 k3s-2-8743af64", "k3s-3 10.77.0.103 k3s-3-48749e3f", "k3s-4 10.77.0.104 "},
 		"nodes-existing":          {"new-6 10.77.0.106 new-6-a7db61ef", "new-7 10.77.0.107 new-7-719bdc95", "new-8 10.77.0.108 ", "test-5 10.77.0.105 test-5-92e34e6f"},
 	} {
-		nodes, err := ParseNodes([]byte(data(t, "records/"+name+".json")))
+		nodes, err := ParseNodes([]byte(readTestdata(t, "records/"+name+".json")))
 		if err != nil {
 			t.Fatalf("%s: ParseNodes: %v", name, err)
 		}
@@ -99,8 +99,8 @@ func TestTheNodesOfRealClustersAreRead(t *testing.T) {
 }
 
 // The record asks cloud-init for its status. The probe reads cloud-init's files instead.
-func TestTheProbeOfARealServerIsRead(t *testing.T) {
-	p, err := ParseProbe([]byte(data(t, "records/probe-server.txt")))
+func TestProbeOfRealServerIsParsed(t *testing.T) {
+	p, err := ParseProbe([]byte(readTestdata(t, "records/probe-server.txt")))
 
 	if err != nil {
 		t.Fatalf("ParseProbe: %v", err)
@@ -112,20 +112,20 @@ func TestTheProbeOfARealServerIsRead(t *testing.T) {
 	}
 }
 
-func TestWhatTheRealUninstallScriptsLeaveIsRead(t *testing.T) {
-	agent := []byte(data(t, "records/clean-agent.txt"))
+func TestLeftoversOfRealUninstallScriptsAreParsed(t *testing.T) {
+	agent := []byte(readTestdata(t, "records/clean-agent.txt"))
 	if s := ParseStopped(agent, true); !s.Cleaned {
 		t.Errorf("the agent: %+v", s)
 	}
-	if s := ParseStopped([]byte(data(t, "records/wipe-server.txt")), true); !s.Cleaned {
+	if s := ParseStopped([]byte(readTestdata(t, "records/wipe-server.txt")), true); !s.Cleaned {
 		t.Errorf("the server: %+v", s)
 	}
 }
 
 // A healthy start logs many errors.
-func TestTheJournalOfAHealthyStartShowsNoFailure(t *testing.T) {
+func TestJournalOfHealthyStartShowsNoFailure(t *testing.T) {
 	for _, name := range []string{"journal-first-server", "journal-second-server"} {
-		if f, known := ClassifyJournal(data(t, "records/"+name+".txt"), FailureContext{}); known {
+		if f, known := ClassifyJournal(readTestdata(t, "records/"+name+".txt"), FailureContext{}); known {
 			t.Errorf("%s: failure = %+v, want none", name, f)
 		}
 	}

@@ -18,7 +18,7 @@ func (v Values) SpecConfig(r Role) map[string]any {
 	config := OfRole(r, v.Config())
 	maps.DeleteFunc(config, func(key string, _ any) bool {
 		_, owned := OwnedKey(key)
-		return owned || memberKeys[key]
+		return owned || perNodeKeys[key]
 	})
 	return config
 }
@@ -79,7 +79,7 @@ func HasRegistries(in *homelabv1.K3SInstallation) bool {
 func hasFile(in *homelabv1.K3SInstallation, f File) bool {
 	switch f.Setting {
 	case "env":
-		return hasVariables(in.GetEnv(), parseEnv(f.stated))
+		return hasVariables(in.GetEnv(), parseEnv(f.originalText))
 	case kernelSetting:
 		return protectsKernel(ParseValues(in.GetSettingsYaml()).Config())
 	case "registries":

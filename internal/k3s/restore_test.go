@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestOnlyAResetThatSucceedsCountsAsARestore(t *testing.T) {
+func TestResetCountsAsRestoreOnlyIfItSucceeds(t *testing.T) {
 	const flag = "/var/lib/rancher/k3s/server/db/reset-flag"
 	const done = "Managed etcd cluster membership has been reset, restart without --cluster-reset flag now"
 	for _, c := range []struct {
@@ -33,7 +33,7 @@ func TestOnlyAResetThatSucceedsCountsAsARestore(t *testing.T) {
 	}
 }
 
-func TestAShutdownRequestIsTheCauseOfTheLatestStart(t *testing.T) {
+func TestShutdownRequestIsCauseOfLatestStart(t *testing.T) {
 	const start = "Starting k3s.service - Lightweight Kubernetes...\n"
 	journal := start + "level=fatal msg=\"not authorized\"\n" + start + "level=error msg=\"Shutdown request received: connection refused\"\n"
 	if got := Classify(journal, FailureContext{}).Kind; got != FailureUnreachable {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestOnlyAnnotationsThatAreInputReturn(t *testing.T) {
+func TestAnnotationsReturnOnlyIfTheyAreInput(t *testing.T) {
 	nodes, err := ParseNodes([]byte(`{"kind":"List","items":[{"metadata":{"name":"a",
 "annotations":{"flannel.alpha.coreos.com/backend-data":"x","k3s.io/hostname":"a","node.longhorn.io/default-node-tags":"ssd","room":"attic\r"},
 "managedFields":[{"manager":"k3s","fieldsV1":{"f:metadata":{"f:annotations":{".":{},"f:flannel.alpha.coreos.com/backend-data":{}}}}},

@@ -13,40 +13,40 @@ import (
 // objects.
 
 const (
-	keptDir = "/var/lib/hl/k3s-before"
-	// keptImages holds hard links instead of copies, because image archives are large.
+	savedDir = "/var/lib/hl/k3s-before"
+	// savedImages holds hard links instead of copies, because image archives are large.
 	// k3s imports the archives in every folder whose name begins with "images". Earlier releases used such a name.
-	keptImages         = "/var/lib/rancher/k3s/agent/hl-images-before"
-	releasedKeptImages = ImagesDir + ".hl-before"
+	savedImages         = "/var/lib/rancher/k3s/agent/hl-images-before"
+	releasedSavedImages = ImagesDir + ".hl-before"
 )
 
 // Scripts for the rollback copies.
 const (
 	// HasRollbackScript succeeds if rollback copies exist, which means that an update was interrupted.
-	HasRollbackScript = "test -d " + keptDir
+	HasRollbackScript = "test -d " + savedDir
 	// KeptVersionScript prints the version of the kept binary; see ParseVersionOutput.
-	KeptVersionScript = scriptEnv + "timeout -k 1 10 " + keptDir + "/k3s --version\n"
+	KeptVersionScript = scriptEnv + "timeout -k 1 10 " + savedDir + "/k3s --version\n"
 	// DropRollbackScript removes the rollback copies. It renames the folder first, so that a half-removed
 	// set is never used.
-	DropRollbackScript = "[ ! -d " + keptDir + " ] || mv -T " + keptDir + " " + keptDir + ".new || exit 1\nrm -rf " + keptDir + ".new " + keptImages + " " + releasedKeptImages + "\n"
+	DropRollbackScript = "[ ! -d " + savedDir + " ] || mv -T " + savedDir + " " + savedDir + ".new || exit 1\nrm -rf " + savedDir + ".new " + savedImages + " " + releasedSavedImages + "\n"
 )
 
-// keptFile is a file's path and the name of its copy. For a file that did not exist, the marker
+// savedFile is a file's path and the name of its copy. For a file that did not exist, the marker
 // NAME.absent replaces the copy.
-type keptFile struct{ name, path string }
+type savedFile struct{ name, path string }
 
-var keptBinary = keptFile{"k3s", BinaryPath}
+var savedBinary = savedFile{"k3s", BinaryPath}
 
-func keptSettings(r Role) []keptFile {
+func savedSettingsFiles(r Role) []savedFile {
 	unit := "/etc/systemd/system/" + r.Unit() + ".service"
-	return []keptFile{
+	return []savedFile{
 		{"config.yaml", ConfigPath}, {"registries.yaml", RegistriesPath}, {"env", "/etc/default/" + r.Unit()}, {"sysctl.conf", kernelPath},
 		{"service", unit}, {"service.env", unit + ".env"},
 	}
 }
 
-// keptArgs returns the name and the path of each file, as arguments for a script.
-func keptArgs(files []keptFile) (args []string) {
+// savedFileArgs returns the name and the path of each file, as arguments for a script.
+func savedFileArgs(files []savedFile) (args []string) {
 	for _, f := range files {
 		args = append(args, f.name, f.path)
 	}
@@ -56,8 +56,8 @@ func keptArgs(files []keptFile) (args []string) {
 // SaveRollbackScript makes the rollback copies on a node. It renames the folder into place last, so that
 // a partial set is never used.
 func SaveRollbackScript(r Role) string {
-	files := append(keptSettings(r), keptBinary, keptFile{"files", filesList})
-	return sh.WithArgs(keepSh, keptArgs(files)...)
+	files := append(savedSettingsFiles(r), savedBinary, savedFile{"files", filesList})
+	return sh.WithArgs(keepSh, savedFileArgs(files)...)
 }
 
 //go:embed scripts/keep.sh
@@ -66,11 +66,11 @@ var keepSh string
 // RevertScript restores the files that SaveRollbackScript copied, removes the copies, and restarts k3s. It
 // restores the binary and the images only if release is true.
 func RevertScript(r Role, release bool) string {
-	files := keptSettings(r)
+	files := savedSettingsFiles(r)
 	if release {
-		files = append(files, keptBinary)
+		files = append(files, savedBinary)
 	}
-	return sh.WithArgs(revertSh, append([]string{strconv.FormatBool(release)}, keptArgs(files)...)...) + DropRollbackScript +
+	return sh.WithArgs(revertSh, append([]string{strconv.FormatBool(release)}, savedFileArgs(files)...)...) + DropRollbackScript +
 		fmt.Sprintf("systemctl daemon-reload\nsystemctl enable %s\ntimeout -k 1 90 systemctl restart %[1]s\n", r.Unit())
 }
 

@@ -87,7 +87,7 @@ func TestRollbackRestoresEveryFile(t *testing.T) {
 func TestRollbackRestoresFilesSavedByAnEarlierRelease(t *testing.T) {
 	f := folder{t, t.TempDir()}
 	f.put(map[string]string{
-		keptDir + "/config.yaml": "old", keptDir + "/k3s": "old", ConfigPath: "new", BinaryPath: "new", "/etc/default/k3s": "same", ImagesDir + "/a.tar": "same",
+		savedDir + "/config.yaml": "old", savedDir + "/k3s": "old", ConfigPath: "new", BinaryPath: "new", "/etc/default/k3s": "same", ImagesDir + "/a.tar": "same",
 	})
 	f.run(RevertScript(Server, true))
 	f.wantFiles(map[string]string{ConfigPath: "old", BinaryPath: "old", "/etc/default/k3s": "same", ImagesDir + "/a.tar": "same"})

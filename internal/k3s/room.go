@@ -31,7 +31,7 @@ type DiskSpace struct {
 // ParseDiskSpace reads the output of DiskSpaceScript.
 func ParseDiskSpace(out []byte) (DiskSpace, error) {
 	sections := ParseSections(out)
-	text, reason := read(sections, "room")
+	text, reason := readSection(sections, "room")
 
 	var r DiskSpace
 	for line := range strings.SplitSeq(text, "\n") {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestTheLeastFreeSpaceCounts(t *testing.T) {
+func TestLeastFreeSpaceCounts(t *testing.T) {
 	const df = "@@hl begin room\nFilesystem     1024-blocks    Used Available Capacity Mounted on\n/dev/sda1         20134592 9000000  10101296      48% /\n/dev/mapper/vg-k3s   9000000 8000000   1000000      89% /var/lib/rancher\n\n@@hl end room 0\n"
 	for exit, missing := range map[string]bool{"0": false, "22": true, "127": false} {
 		r, err := ParseDiskSpace([]byte(df + "@@hl begin release\n\n@@hl end release " + exit + "\n"))

@@ -51,7 +51,7 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-func version(t interface{ Fatal(...any) }, s string) Version {
+func mustParseVersion(t interface{ Fatal(...any) }, s string) Version {
 	v, err := ParseVersion(s)
 	if err != nil {
 		t.Fatal(err)
@@ -114,7 +114,7 @@ func TestQuorum(t *testing.T) {
 	}
 }
 
-func TestAServerThatIsStoppedToLeaveCountsUntilItHasLeft(t *testing.T) {
+func TestLeavingServerCountsUntilItHasLeft(t *testing.T) {
 	for _, c := range []struct {
 		voters, healthy int
 		runs, ok        bool
@@ -172,7 +172,7 @@ func TestCanLoseNeverBreaksTheQuorum(t *testing.T) {
 	})
 }
 
-func TestASecretIsNeverPrinted(t *testing.T) {
+func TestSecretIsNeverPrinted(t *testing.T) {
 	const text = "K10deadbeef::server:hunter2"
 	type container struct {
 		Open   Secret

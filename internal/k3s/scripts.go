@@ -111,7 +111,7 @@ func InstallScript(in Install) string {
 	seconds := strconv.Itoa(max(1, int(in.Timeout/time.Second)))
 	install := "sh " + ScriptPath
 	if in.KeepsUnit {
-		install = keptUnit(in.Role) + "set_unit_aside && " + install + " && put_unit_back"
+		install = savedUnitScript(in.Role) + "set_unit_aside && " + install + " && put_unit_back"
 	}
 	return prologue + in.Proxy.Export() + sh.WithArgs(installSh,
 		in.Version.String(), string(in.Role), in.Role.Unit(), seconds, string(in.Skip), string(cmp.Or(in.Start, StartByScript)), in.Releases, install)
@@ -155,23 +155,23 @@ func ParseInstall(out []byte) Installed {
 		in.TimedOut = s.Exit == 124 || s.Exit == 137
 	}
 
-	unit, reason := read(sections, "unit")
+	unit, reason := readSection(sections, "unit")
 	in.Unit = unit
 	in.Active = unit == "active"
 	if in.Reason == "" {
 		in.Reason = reason
 	}
-	in.Journal, _ = read(sections, "journal")
+	in.Journal, _ = readSection(sections, "journal")
 	return in
 }
 
 // StopScript stops the unit after a failed join, and disables it, so that it does not join again at
 // the next boot. It kills the unit when it does not stop within a minute.
 func StopScript(r Role) string {
-	return prologue + stopUnit(r) + "exit 0\n"
+	return prologue + stopUnitScript(r) + "exit 0\n"
 }
 
-func stopUnit(r Role) string { return FindUnits + "set -- " + r.unitVariable() + "\n" + stopSh }
+func stopUnitScript(r Role) string { return FindUnits + "set -- " + r.unitVariable() + "\n" + stopSh }
 
 //go:embed scripts/stop.sh
 var stopSh string
@@ -183,7 +183,7 @@ var stopSh string
 // The pods' volumes, the container images, their archives and the Node password stay where they are. Nothing is removed while
 // something is mounted below a folder that goes. Pods that still run are killed.
 func CleanScript(r Role) string {
-	return prologue + stopUnit(r) + killPods + sh.WithArgs(uninstallSh, r.Uninstall()) + lookForFiles + "exit 0\n"
+	return prologue + stopUnitScript(r) + killPods + sh.WithArgs(uninstallSh, r.Uninstall()) + filesSection + "exit 0\n"
 }
 
 //go:embed scripts/uninstall.sh
@@ -208,7 +208,7 @@ type Stopped struct {
 func ParseStopped(out []byte, clean bool) Stopped {
 	sections := ParseSections(out)
 	var s Stopped
-	s.Unit, s.Reason = read(sections, "unit")
+	s.Unit, s.Reason = readSection(sections, "unit")
 	switch s.Unit {
 	case "inactive", "failed", "unknown": // unknown: there is no such unit
 		s.Stopped = true
@@ -225,10 +225,10 @@ func ParseStopped(out []byte, clean bool) Stopped {
 		return s
 	}
 	if _, there := sections["data"]; there { // only a failure has this section
-		_, s.Reason = read(sections, "data", 0)
+		_, s.Reason = readSection(sections, "data", 0)
 		return s
 	}
-	if _, reason := read(sections, "uninstall", 0, 127); reason != "" {
+	if _, reason := readSection(sections, "uninstall", 0, 127); reason != "" {
 		s.Reason = reason
 		return s
 	}
@@ -250,7 +250,7 @@ func ParseStopped(out []byte, clean bool) Stopped {
 
 // readMounted returns the mounts that stopped an uninstall, inner ones first, and the reason for people.
 func readMounted(sections map[string]Section) (folders []string, reason string) {
-	text, reason := read(sections, "mounted", 0)
+	text, reason := readSection(sections, "mounted", 0)
 	if reason != "" {
 		return nil, "cannot determine what is mounted below the k3s folders: " + reason
 	}
@@ -288,16 +288,16 @@ type EtcdFiles struct {
 // ParseEtcdFiles reads the output of EtcdFilesScript. It returns ErrSQLite for a server on SQLite.
 func ParseEtcdFiles(out []byte) (EtcdFiles, error) {
 	sections := ParseSections(out)
-	if _, reason := read(sections, "sqlite", 0); reason == "" {
+	if _, reason := readSection(sections, "sqlite", 0); reason == "" {
 		return EtcdFiles{}, ErrSQLite
 	}
 
 	var f EtcdFiles
-	f.Member, _ = read(sections, "name", 0)
+	f.Member, _ = readSection(sections, "name", 0)
 	pem := func(names ...string) (text string, err error) {
 		for _, name := range names {
 			var reason string
-			text, reason = read(sections, name, 0)
+			text, reason = readSection(sections, name, 0)
 			if reason == "" && strings.HasPrefix(text, "-----BEGIN ") {
 				return text + "\n", nil
 			} else if err == nil {

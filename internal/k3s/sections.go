@@ -95,9 +95,9 @@ func ExplainMissing(script string, out []byte, why string) []byte {
 	return out
 }
 
-// read returns a section's text. It returns a reason instead if the section is unreliable, or if ok
+// readSection returns a section's text. It returns a reason instead if the section is unreliable, or if ok
 // is not empty and lacks the exit code.
-func read(sections map[string]Section, name string, ok ...int) (text, reason string) {
+func readSection(sections map[string]Section, name string, ok ...int) (text, reason string) {
 	s, there := sections[name]
 	switch {
 	case !there:

@@ -9,8 +9,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// memberKeys are the config.yaml keys that differ per node, or that matter only during a join.
-var memberKeys = map[string]bool{
+// perNodeKeys are the config.yaml keys that differ per node, or that matter only during a join.
+var perNodeKeys = map[string]bool{
 	"node-name": true, "node-ip": true, "node-label": true, "node-taint": true, "cluster-init": true, "server": true, "token-file": true, "tls-san": true,
 }
 
@@ -32,7 +32,7 @@ type KnownSettings map[string]map[string]string
 func (k KnownSettings) Of(text string) map[string]string {
 	shared := make([]byte, 0, 1024)
 	for line := range strings.Lines(text) {
-		if key, _, _ := strings.Cut(line, ":"); memberKeys[key] {
+		if key, _, _ := strings.Cut(line, ":"); perNodeKeys[key] {
 			line = key + ":\n"
 		}
 		shared = append(shared, line...)
@@ -47,7 +47,7 @@ func (k KnownSettings) Of(text string) map[string]string {
 func Comparable(values map[string]any) map[string]string {
 	all := make(map[string]string, len(values))
 	for key, value := range values {
-		if !memberKeys[key] && !secretKey(key) {
+		if !perNodeKeys[key] && !isSecretKey(key) {
 			all[key] = fmt.Sprint(value)
 		}
 	}
@@ -59,7 +59,7 @@ type Setting struct{ Key, From, To string }
 
 // SameValue reports whether two values from Comparable mean the same. A list can be written in several ways.
 func SameValue(key, a, b string) bool {
-	if a == b || !repeatable(key) {
+	if a == b || !isRepeatable(key) {
 		return a == b
 	}
 	return slices.Equal(ListItems(key, a), ListItems(key, b))
@@ -110,7 +110,7 @@ func AmendConfig(present []byte, r Role, user map[string]any, drop []string) ([]
 	}
 
 	for _, key := range drop {
-		if !memberKeys[key] {
+		if !perNodeKeys[key] {
 			delete(all, key)
 		}
 	}

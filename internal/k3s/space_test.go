@@ -2,7 +2,7 @@ package k3s
 
 import "testing"
 
-func TestTheQuotaIsReadFromEtcdArg(t *testing.T) {
+func TestQuotaIsReadFromEtcdArg(t *testing.T) {
 	for config, want := range map[string]int64{
 		"":                                   2 << 30,
 		"etcd-arg: [heartbeat-interval=500]": 2 << 30,
@@ -17,7 +17,7 @@ func TestTheQuotaIsReadFromEtcdArg(t *testing.T) {
 	}
 }
 
-func TestAVoterPausesOnlyIfWaitingForAnotherWouldNotHelp(t *testing.T) {
+func TestVoterPausesOnlyIfWaitingWouldNotHelp(t *testing.T) {
 	for _, c := range []struct {
 		voters, healthy int
 		full, want      bool

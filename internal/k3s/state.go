@@ -17,9 +17,9 @@ const (
 	serverDir = dataDir + "server/"
 	// partialServerDir becomes OldServerDir once it is complete.
 	partialServerDir = dataDir + "hl-partial-server"
-	// keptUnitDir exists from the removal of a node's state until the node has joined again. It holds the files of the unit
+	// savedUnitDir exists from the removal of a node's state until the node has joined again. It holds the files of the unit
 	// whenever k3s must not start, and while the install script would overwrite them.
-	keptUnitDir = "/var/lib/hl/k3s-unit"
+	savedUnitDir = "/var/lib/hl/k3s-unit"
 	// ReplacedDir has the previous content of each file of the user from which a setting was removed, under its full path.
 	ReplacedDir = "/var/lib/hl/k3s-replaced"
 )
@@ -35,7 +35,7 @@ const unixTime = "[12][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9]"
 
 // stateFiles lacks AgentData, which is removed last, and the Spec's manifests, which filesList names.
 var stateFiles = slices.Concat(
-	[]string{"/run/k3s", "/run/flannel", Kubeconfig, TokenPath, AgentTokenConfigPath, ReturningConfigPath, keptDir, keptImages, releasedKeptImages},
+	[]string{"/run/k3s", "/run/flannel", Kubeconfig, TokenPath, AgentTokenConfigPath, ReturningConfigPath, savedDir, savedImages, releasedSavedImages},
 	pathsIn("/var/lib/kubelet/", "pods plugins plugins_registry device-plugins pod-resources checkpoints image_manager pki *_state"),
 	pathsIn(dataDir+"agent/", "server-ca.crt serving-kubelet.* client-kubelet.* client-kube-proxy.* client-k3s-controller.* "+
 		"kubelet.kubeconfig kubeproxy.kubeconfig k3scontroller.kubeconfig"),
@@ -58,7 +58,7 @@ func pathsIn(folder, names string) (paths []string) {
 // RemoveStateScript is CleanScript for a node that keeps its installation. It leaves the node without a unit, so that nobody
 // starts an empty cluster there. The next install with Install.KeepsUnit puts the unit back.
 func RemoveStateScript(r Role) string {
-	return prologue + stopUnit(r) + killPods + keptUnit(r) + sh.WithArgs(removeStateSh, strings.Join(stateFiles, " ")) + lookForFiles + "exit 0\n"
+	return prologue + stopUnitScript(r) + killPods + savedUnitScript(r) + sh.WithArgs(removeStateSh, strings.Join(stateFiles, " ")) + filesSection + "exit 0\n"
 }
 
 // SaveStateScript is KeepServerScript for a node that keeps its installation.
@@ -67,12 +67,12 @@ var SaveStateScript = sh.WithArgs(saveStateSh, serverState, partialServerDir) + 
 // Scripts about a node whose state RemoveStateScript has removed.
 const (
 	// KeptInstallationScript prints a line if the node has not joined since.
-	KeptInstallationScript = "[ ! -d " + keptUnitDir + " ] || echo kept"
+	KeptInstallationScript = "[ ! -d " + savedUnitDir + " ] || echo kept"
 	// MarkRejoinedScript runs once the node has joined.
-	MarkRejoinedScript = "rm -rf " + keptUnitDir
+	MarkRejoinedScript = "rm -rf " + savedUnitDir
 )
 
-func keptUnit(r Role) string { return sh.WithArgs(keptUnitSh, r.Unit(), keptUnitDir) }
+func savedUnitScript(r Role) string { return sh.WithArgs(savedUnitSh, r.Unit(), savedUnitDir) }
 
 var (
 	//go:embed scripts/remove-state.sh
@@ -80,7 +80,7 @@ var (
 	//go:embed scripts/save-state.sh
 	saveStateSh string
 	//go:embed scripts/kept-unit.sh
-	keptUnitSh string
+	savedUnitSh string
 )
 
 // userFileChecks list the folders in which k3s reads files of the user.
@@ -89,8 +89,8 @@ const userFileChecks = "section k3s-files 5 find /etc/rancher/k3s " + dataDir + 
 
 // readUserFiles returns the files in those folders that neither k3s nor homelab wrote.
 func readUserFiles(sections map[string]Section) (own []string) {
-	found, _ := read(sections, "k3s-files") // find fails for each folder that does not exist
-	ofSpec, _ := read(sections, "spec-files", 0)
+	found, _ := readSection(sections, "k3s-files") // find fails for each folder that does not exist
+	ofSpec, _ := readSection(sections, "spec-files", 0)
 	others := slices.Concat(stateFiles, sharedFiles, strings.Fields(ofSpec), []string{ManifestsDir + "hl-*.yaml"})
 
 	for file := range strings.SplitSeq(found, "\n") {

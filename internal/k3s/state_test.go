@@ -45,7 +45,7 @@ func TestUserFilesExcludeThoseOfK3sAndHomelab(t *testing.T) {
 		t.Errorf("files of the user (-want +got):\n%s", diff)
 	}
 
-	in := installed(t, "server k3s", serverUnit+"server", nil)
+	in := newInstallation(t, "server k3s", serverUnit+"server", nil)
 	in.userFiles = got
 	if diff := cmp.Diff(own[1:], in.Description().GetFiles()); diff != "" {
 		t.Errorf("files that a new disk lacks (-want +got):\n%s", diff)
@@ -63,7 +63,7 @@ func TestStateEditsKeepAllOtherLines(t *testing.T) {
 		"no state":      {dropIn, "etcd-s3-session-token: a", ""},
 	} {
 		got := ""
-		for _, edit := range installed(t, "server k3s", serverUnit+"server", map[string]string{c.file: c.text}).StateEdits() {
+		for _, edit := range newInstallation(t, "server k3s", serverUnit+"server", map[string]string{c.file: c.text}).StateEdits() {
 			got = edit.New.Reveal()
 		}
 		if got != c.want {
@@ -98,7 +98,7 @@ func TestRegistryLoginOutlivesASpecWithoutOne(t *testing.T) {
 }
 
 func TestResetGetsTheVariablesOfTheUnit(t *testing.T) {
-	in := installed(t, "server k3s", serverUnit+"server", map[string]string{"/etc/default/k3s": `K3S_NODE_NAME="it's $mine"`})
+	in := newInstallation(t, "server k3s", serverUnit+"server", map[string]string{"/etc/default/k3s": `K3S_NODE_NAME="it's $mine"`})
 	g := &guest{stdin: in.ExportedEnv().Reveal() + EndOfInput, commands: map[string]reply{"cat": {out: "token"}, "rm": {}, "k3s": {}}}
 	g.run(t, "(\n"+RestoreScript("r1")+") || true\n")
 	if want := "K3S_NODE_NAME=it's $mine"; !slices.Contains(g.env, want) {

@@ -15,7 +15,7 @@ var systemCheck string
 
 // readSystem returns nil if the check has not run to its end.
 func readSystem(sections map[string]Section) *homelabv1.GuestSystem {
-	text, reason := read(sections, "system", 0)
+	text, reason := readSection(sections, "system", 0)
 	if reason != "" {
 		return nil
 	}

@@ -101,7 +101,7 @@ func (in *Installation) StagedFiles(ofSpec []*homelabv1.K3SFile) map[string]Secr
 	}
 
 	// Of two environment files the later one wins, so the Spec's file is named again.
-	dropIn := in.unit.additions() + "[Service]\nEnvironmentFile=-" + carriedEnvPath + "\nEnvironmentFile=-" + envPath + "\n"
+	dropIn := in.unit.extraDirectives() + "[Service]\nEnvironmentFile=-" + carriedEnvPath + "\nEnvironmentFile=-" + envPath + "\n"
 	return map[string]Secret{
 		stagedDir + ConfigPath:               NewSecret(header + settings.YAML()),
 		stagedDir + TokenPath:                NewSecret(token),

@@ -138,7 +138,7 @@ func ParseBusybox(out []byte) string {
 	return pod.Spec.Containers[0].Image
 }
 
-func inTestPod(pod string, command ...string) []string {
+func testPodExecArgs(pod string, command ...string) []string {
 	return append([]string{"exec", "--namespace=default", pod, "--"}, command...)
 }
 
@@ -149,15 +149,17 @@ func FailedInPod(err error) bool {
 
 // FetchInPod makes a test pod fetch a file from the test pod at an address.
 func FetchInPod(pod string, from netip.Addr, file string) []string {
-	return inTestPod(pod, "timeout", "5", "wget", "-q", "-O", "/dev/null", fmt.Sprintf("http://%s/%s", netip.AddrPortFrom(from, testPodPort), file))
+	return testPodExecArgs(pod, "timeout", "5", "wget", "-q", "-O", "/dev/null", fmt.Sprintf("http://%s/%s", netip.AddrPortFrom(from, testPodPort), file))
 }
 
 // ResolveInPod makes a test pod ask the DNS Service for a name, by UDP.
-func ResolveInPod(pod, name string) []string { return inTestPod(pod, "timeout", "5", "nslookup", name) }
+func ResolveInPod(pod, name string) []string {
+	return testPodExecArgs(pod, "timeout", "5", "nslookup", name)
+}
 
 // ShowPodNetwork prints a test pod's settings, for ParsePodNetwork.
 func ShowPodNetwork(pod string) []string {
-	return inTestPod(pod, "cat", "/sys/class/net/eth0/mtu", "/etc/resolv.conf")
+	return testPodExecArgs(pod, "cat", "/sys/class/net/eth0/mtu", "/etc/resolv.conf")
 }
 
 // ParsePodNetwork returns the pod's MTU in bytes, and the full name of the Service "kubernetes".

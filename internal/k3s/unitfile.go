@@ -135,8 +135,8 @@ var standardDirective = regexp.MustCompile(`^(Description|Documentation|Type|Exe
 	`TimeoutStartSec|Restart|RestartSec|WantedBy)=|^LimitNOFILE=1048576$|^(LimitNPROC|LimitCORE|TasksMax)=infinity$|` +
 	`=network-online.target$|modprobe (br_netfilter|overlay)$|nm-cloud-setup`)
 
-// additions returns the other directives, such as a dependency on a mount, as the text of a drop-in.
-func (u unitFile) additions() string {
+// extraDirectives returns the other directives, such as a dependency on a mount, as the text of a drop-in.
+func (u unitFile) extraDirectives() string {
 	var b strings.Builder
 	for _, d := range u.directives {
 		if line := d.key + "=" + d.value; !standardDirective.MatchString(line) {

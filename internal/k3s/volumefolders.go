@@ -29,7 +29,7 @@ type VolumeFolders struct {
 
 // readVolumeFolders returns nil unless the list is complete.
 func readVolumeFolders(sections map[string]Section) *VolumeFolders {
-	_, reason := read(sections, "volume-folders", 0)
+	_, reason := readSection(sections, "volume-folders", 0)
 	text, evidence, listed := strings.Cut(sections["volume-folders"].Text, blockSeparator)
 	if reason != "" && !listed {
 		return nil

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestARealShellDescribesTheFoldersOfVolumes(t *testing.T) {
+func TestVolumeFoldersAreDescribedByRealShell(t *testing.T) {
 	root := t.TempDir()
 	folder := &fstest.MapFile{Mode: os.ModeDir}
 	err := os.CopyFS(root, fstest.MapFS{
@@ -48,7 +48,7 @@ func TestARealShellDescribesTheFoldersOfVolumes(t *testing.T) {
 	}
 }
 
-func TestAFolderHasADiskOnlyIfThatIsProven(t *testing.T) {
+func TestFolderHasDiskOnlyIfProven(t *testing.T) {
 	const evidence = "files /link\n//\n/srv/my data/v\n//\n7\n//\n_drive-scsi0-part1\n_drive-scsi1\n//\n/dev/sdb1\n/dev/sda\n//\n/dev/sdb1 / ext4\n"
 	born := time.Unix(7, 0)
 	for mounts, want := range map[string]FolderDisk{

@@ -98,7 +98,7 @@ func ParseVolumes(data []byte) (Volumes, error) {
 	for _, v := range items {
 		var local []LocalVolume
 		folder := cmp.Or(v.Spec.Local, v.Spec.HostPath, &nodeFolder{})
-		for _, node := range v.machines(items) {
+		for _, node := range v.nodesWithData(items) {
 			local = append(local, LocalVolume{Node: node, Claim: v.claim(), Path: folder.Path, Name: v.Metadata.Name, Created: v.Metadata.Created})
 		}
 
@@ -135,19 +135,19 @@ func parseObjectList(data []byte) ([]object, error) {
 // claim returns the claim that a volume is or was bound to, or "".
 func (v object) claim() string { return path.Join(v.Spec.Claim.Namespace, v.Spec.Claim.Name) }
 
-// machines returns the names of the Nodes whose disks may hold the volume's data. It returns none for storage outside
+// nodesWithData returns the names of the Nodes whose disks may hold the volume's data. It returns none for storage outside
 // the Nodes.
-func (v object) machines(all []object) []string {
+func (v object) nodesWithData(all []object) []string {
 	isHostPath := v.Spec.HostPath != nil
 	bound := len(v.Spec.Affinity.Required.Terms) > 0
 	switch {
 	case isHostPath && !bound:
 		return []string{""}
-	case !bound, v.inZone():
+	case !bound, v.isBoundToZone():
 		return nil
 	}
 
-	on := v.nodes(all)
+	on := v.usableNodes(all)
 	if len(on) == 0 || isHostPath {
 		on = append(on, v.namedNodes()...)
 		slices.Sort(on)
@@ -174,9 +174,9 @@ func (v object) namedNodes() (names []string) {
 
 var nodeKey = regexp.MustCompile(`(^metadata\.name|/(host|node)(name|id)?)$`)
 
-// inZone reports whether a CSI driver bound the volume to a zone or a region, and not to a Node. The
+// isBoundToZone reports whether a CSI driver bound the volume to a zone or a region, and not to a Node. The
 // Proxmox CSI plugin keeps such a volume on the host, even if that has only one Node.
-func (v object) inZone() bool {
+func (v object) isBoundToZone() bool {
 	for _, t := range v.Spec.Affinity.Required.Terms {
 		if len(t.Fields) > 0 || slices.ContainsFunc(t.Labels, func(r requirement) bool { return r.Key != ZoneLabel && r.Key != RegionLabel }) {
 			return false
@@ -185,8 +185,8 @@ func (v object) inZone() bool {
 	return v.Spec.CSI != nil
 }
 
-// nodes returns the names of the Nodes that can use the volume.
-func (v object) nodes(all []object) []string {
+// usableNodes returns the names of the Nodes that can use the volume.
+func (v object) usableNodes(all []object) []string {
 	terms := v.Spec.Affinity.Required.Terms
 	var names []string
 	for _, n := range all {

@@ -97,8 +97,8 @@ var ofOneSpec = []Command{
 	ShowSpec, "kubeconfig", Import,
 }
 
-// aboutOneSpec reports whether the command is one of ofOneSpec, a subcommand or variant of one, or is for all guests.
-func (w Way) aboutOneSpec() bool {
+// isAboutOneSpec reports whether the command is one of ofOneSpec, a subcommand or variant of one, or is for all guests.
+func (w Way) isAboutOneSpec() bool {
 	return slices.Contains(w.Args, "--all") || slices.ContainsFunc(ofOneSpec, func(c Command) bool { return strings.HasPrefix(string(w.Command)+" ", string(c)+" ") })
 }
 

@@ -22,7 +22,7 @@ func (e *advisedError) WaysOut() []Way { return e.text.Ways }
 //
 //	Errorf("guest %s is stopped; %v", name, Start.To("to start it", name))
 func Errorf(format string, args ...any) error {
-	return Worded(fmt.Errorf(format, args...), among(args))
+	return Worded(fmt.Errorf(format, args...), fixesAmong(args))
 }
 
 // Worded returns err with the fixes that its text already contains. err may be nil.

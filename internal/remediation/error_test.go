@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-func TestOnlyTheWaysOutOfAnErrorGetTheSpec(t *testing.T) {
+func TestSpecIsAddedOnlyToFixesOfError(t *testing.T) {
 	first := remediation.Errorf("%w; %v\nlog: hlctl apply", io.EOF, remediation.Start.To("first", "a").Then(remediation.Apply))
 	second := remediation.Errorf("twice: %v", remediation.Errorf("no; %v", remediation.Snapshots.See()))
 	err := remediation.ForSpec(remediation.ForSpec(fmt.Errorf("join: %w", errors.Join(first, second)), "b"), "c")

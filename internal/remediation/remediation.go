@@ -101,7 +101,7 @@ func (w Way) Line() string {
 // Argv returns the arguments of hlctl for the first step.
 func (w Way) Argv() []string {
 	var argv []string
-	if w.Spec != "" && w.Spec != AllSpecs && w.aboutOneSpec() {
+	if w.Spec != "" && w.Spec != AllSpecs && w.isAboutOneSpec() {
 		argv = []string{"--spec", w.Spec}
 	}
 	return append(append(argv, strings.Fields(string(w.Command))...), w.Args...)
@@ -159,12 +159,12 @@ func (w Way) ForSpec(name string) Way {
 // Messages converts fixes for a call.
 func Messages(ways []Way) (all []*homelabv1.WayOut) {
 	for _, w := range ways {
-		all = append(all, w.message())
+		all = append(all, w.toProto())
 	}
 	return all
 }
 
-func (w Way) message() *homelabv1.WayOut {
+func (w Way) toProto() *homelabv1.WayOut {
 	m := &homelabv1.WayOut{
 		Kind: w.Kind, Purpose: w.Purpose, Because: w.Because, Command: string(w.Command), Args: slices.Clone(w.Args), Spec: w.Spec,
 		Host: w.Host, Shell: w.Shell, Key: w.Key, Value: w.Value,
@@ -173,7 +173,7 @@ func (w Way) message() *homelabv1.WayOut {
 		m.Until = timestamppb.New(w.Until)
 	}
 	if w.Next != nil {
-		m.Next = w.Next.message()
+		m.Next = w.Next.toProto()
 	}
 	return m
 }
@@ -181,12 +181,12 @@ func (w Way) message() *homelabv1.WayOut {
 // Of is the inverse of Messages.
 func Of(messages []*homelabv1.WayOut) (all []Way) {
 	for _, m := range messages {
-		all = append(all, of(m))
+		all = append(all, fromProto(m))
 	}
 	return all
 }
 
-func of(m *homelabv1.WayOut) Way {
+func fromProto(m *homelabv1.WayOut) Way {
 	w := Way{
 		Kind: m.GetKind(), Purpose: m.GetPurpose(), Because: m.GetBecause(), Command: Command(m.GetCommand()), Args: m.GetArgs(), Spec: m.GetSpec(),
 		Host: m.GetHost(), Shell: m.GetShell(), Key: m.GetKey(), Value: m.GetValue(),
@@ -195,7 +195,7 @@ func of(m *homelabv1.WayOut) Way {
 		w.Until = m.GetUntil().AsTime()
 	}
 	if m.GetNext() != nil {
-		w.Next = new(of(m.GetNext()))
+		w.Next = new(fromProto(m.GetNext()))
 	}
 	return w
 }

@@ -29,7 +29,7 @@ func TestEachCommandEndsItsLine(t *testing.T) {
 	}
 }
 
-func TestAWayOutSurvivesACall(t *testing.T) {
+func TestFixSurvivesACall(t *testing.T) {
 	for _, c := range ways {
 		sent := []remediation.Way{c.way}
 		if diff := cmp.Diff(sent, remediation.Of(remediation.Messages(sent))); diff != "" {

@@ -17,10 +17,10 @@ type Text struct {
 
 // Textf is like fmt.Sprintf, and keeps the fixes of each argument that is a Way, a Text or an error.
 func Textf(format string, args ...any) Text {
-	return Text{Words: fmt.Sprintf(format, args...), Ways: among(args)}
+	return Text{Words: fmt.Sprintf(format, args...), Ways: fixesAmong(args)}
 }
 
-func among(args []any) (ways []Way) {
+func fixesAmong(args []any) (ways []Way) {
 	for _, arg := range args {
 		switch arg := arg.(type) {
 		case Way:
@@ -58,7 +58,7 @@ func (t Text) ForSpec(name string) Text {
 	for _, w := range t.Ways {
 		named.Ways = append(named.Ways, w.ForSpec(name))
 		for step := &w; step != nil; step = step.Next {
-			named.Words = strings.ReplaceAll(named.Words, step.first().String(), step.first().ForSpec(name).String())
+			named.Words = strings.ReplaceAll(named.Words, step.firstStep().String(), step.firstStep().ForSpec(name).String())
 		}
 	}
 	return named
@@ -75,8 +75,8 @@ func (t Text) Fact() string {
 	return words
 }
 
-// first returns the first step alone.
-func (w Way) first() Way {
+// firstStep returns the first step alone.
+func (w Way) firstStep() Way {
 	w.Next = nil
 	return w
 }

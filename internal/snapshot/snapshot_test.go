@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-func TestASnapshotIsOfAClusterOnlyWithProof(t *testing.T) {
+func TestSnapshotBelongsToClusterOnlyWithProof(t *testing.T) {
 	noon := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
 	before := timestamppb.New(noon.Add(-time.Hour))
 	after := timestamppb.New(noon.Add(time.Hour))

@@ -7,7 +7,7 @@ import (
 )
 
 func readSubnet(r *reader, n *yaml.Node, path string) netip.Prefix {
-	s, ok := r.scalar(n, path)
+	s, ok := r.readScalar(n, path)
 	if !ok {
 		return netip.Prefix{}
 	}
@@ -15,13 +15,13 @@ func readSubnet(r *reader, n *yaml.Node, path string) netip.Prefix {
 	prefix, err := netip.ParsePrefix(s)
 	switch {
 	case err != nil:
-		r.fault(n, path, "%s is not a subnet (e.g. 192.0.2.0/24)", show(s))
+		r.addFault(n, path, "%s is not a subnet (e.g. 192.0.2.0/24)", showValue(s))
 	case prefix.Addr().Is4In6():
-		r.fault(n, path, "%s is an IPv4 subnet written as IPv6", show(s))
+		r.addFault(n, path, "%s is an IPv4 subnet written as IPv6", showValue(s))
 	case prefix.Addr().IsMulticast():
-		r.fault(n, path, "%s is a multicast range: write the subnet of your network", show(s))
+		r.addFault(n, path, "%s is a multicast range: write the subnet of your network", showValue(s))
 	case prefix.Bits() == 0:
-		r.fault(n, path, "%s is too large for a network of guests", show(s))
+		r.addFault(n, path, "%s is too large for a network of guests", showValue(s))
 	default:
 		return prefix.Masked()
 	}
@@ -32,20 +32,20 @@ func readSubnet(r *reader, n *yaml.Node, path string) netip.Prefix {
 // cloud-init marks it as on-link for netplan and networkd.
 func checkGateway(r *reader, n *yaml.Node, path string, net *Network) {
 	a := net.Gateway
-	reason := unusable(net.Subnet, net.Gateway)
+	reason := whyUnusable(net.Subnet, net.Gateway)
 	linkLocalIPv6 := a.Is6() && net.Subnet.Addr().Is6() && a.IsLinkLocalUnicast()
 	switch {
 	case reason == "" || linkLocalIPv6:
 	case a.Is4() == net.Subnet.Addr().Is4() && !net.Subnet.Contains(a):
 		r.warn(n, path, "%s is outside of the subnet %s: guests reach it only if it is on the same link", a, net.Subnet)
 	default:
-		r.fault(n, path, "%s %s", a, reason)
+		r.addFault(n, path, "%s %s", a, reason)
 	}
 }
 
-// unusable returns the reason why a machine in the subnet cannot use the address, or "" if it can.
+// whyUnusable returns the reason why a machine in the subnet cannot use the address, or "" if it can.
 // An invalid subnet allows any address, because it has been reported already.
-func unusable(subnet netip.Prefix, a netip.Addr) string {
+func whyUnusable(subnet netip.Prefix, a netip.Addr) string {
 	switch {
 	case !subnet.IsValid():
 		return ""
@@ -55,14 +55,14 @@ func unusable(subnet netip.Prefix, a netip.Addr) string {
 		return ""
 	case a == subnet.Addr():
 		return "is the network address of " + subnet.String()
-	case a.Is4() && a == broadcast(subnet):
+	case a.Is4() && a == broadcastAddress(subnet):
 		return "is the broadcast address of " + subnet.String()
 	}
 	return ""
 }
 
-// broadcast returns the last address of an IPv4 subnet.
-func broadcast(subnet netip.Prefix) netip.Addr {
+// broadcastAddress returns the last address of an IPv4 subnet.
+func broadcastAddress(subnet netip.Prefix) netip.Addr {
 	b := subnet.Addr().As4()
 	for bit := subnet.Bits(); bit < 32; bit++ {
 		b[bit/8] |= 1 << (7 - bit%8)

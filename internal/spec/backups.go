@@ -24,28 +24,28 @@ var (
 )
 
 func readBackups(r *reader, key, n *yaml.Node) *Backups {
-	m := r.mapping(n, "backups")
+	m := r.readMapping(n, "backups")
 	b := &Backups{Folder: readHostPath(m, "folder"), Keep: DefaultBackupsKeep}
 
 	if n := m.value("s3"); n != nil {
-		s3 := r.mapping(n, m.at("s3"))
-		if v, ok := s3.text("url"); ok {
+		s3 := r.readMapping(n, m.pathOf("s3"))
+		if v, ok := s3.readText("url"); ok {
 			// The text is not quoted, because it may hold a password.
 			b.S3URL = v
 			if !bucketPattern.MatchString(v) {
-				s3.fault("url", "write it as https://HOST/BUCKET or https://HOST/BUCKET/FOLDER")
+				s3.addFault("url", "write it as https://HOST/BUCKET or https://HOST/BUCKET/FOLDER")
 			}
 		} else if !s3.has("url") {
-			s3.missing(m.by["s3"].key, "url", " (e.g. https://s3.example.org/bucket)")
+			s3.reportMissing(m.by["s3"].key, "url", " (e.g. https://s3.example.org/bucket)")
 		}
 
 		b.S3Credentials = readHostPath(s3, "credentials")
 		if !s3.has("credentials") {
-			s3.missing(m.by["s3"].key, "credentials", " (a file on a host, e.g. /var/lib/homelab/s3.env)")
+			s3.reportMissing(m.by["s3"].key, "credentials", " (a file on a host, e.g. /var/lib/homelab/s3.env)")
 		}
 		s3.reportUnknownKeys()
 	} else if !m.has("folder") {
-		m.missing(key, "folder", " and no s3")
+		m.reportMissing(key, "folder", " and no s3")
 	}
 
 	m.setInteger("keep", &b.Keep)
@@ -56,9 +56,9 @@ func readBackups(r *reader, key, n *yaml.Node) *Backups {
 // readHostPath reads an absolute path on a host. A fault does not quote the value, which may be a secret in place of its
 // file.
 func readHostPath(m *mapping, key string) string {
-	v, ok := m.text(key)
+	v, ok := m.readText(key)
 	if ok && !hostPathPattern.MatchString(v) {
-		m.fault(key, "is not an absolute path on a host (e.g. %s)", m.form(key).Example)
+		m.addFault(key, "is not an absolute path on a host (e.g. %s)", m.form(key).Example)
 	}
 	return v
 }

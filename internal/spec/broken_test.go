@@ -14,8 +14,8 @@ import (
 
 var update = flag.Bool("update", false, "write the goldens anew")
 
-// golden runs each testdata/DIR/*.txtar: homelab.yaml in, what print says out.
-func golden(t *testing.T, dir, section string, print func(t *testing.T, data []byte) string) {
+// runGoldenFiles runs each testdata/DIR/*.txtar: homelab.yaml in, what print says out.
+func runGoldenFiles(t *testing.T, dir, section string, print func(t *testing.T, data []byte) string) {
 	paths, err := filepath.Glob(filepath.Join("testdata", dir, "*.txtar"))
 	if err != nil || len(paths) == 0 {
 		t.Fatal("no goldens in", dir, err)
@@ -52,8 +52,8 @@ func golden(t *testing.T, dir, section string, print func(t *testing.T, data []b
 	}
 }
 
-func TestABrokenSpecShowsAllItsFaultsAtOnce(t *testing.T) {
-	golden(t, "broken", "faults", func(t *testing.T, data []byte) string {
+func TestBrokenSpecShowsAllFaultsAtOnce(t *testing.T) {
+	runGoldenFiles(t, "broken", "faults", func(t *testing.T, data []byte) string {
 		s, faults := Parse("homelab.yaml", data)
 		if s != nil || len(faults) == 0 {
 			t.Fatal("Parse returned a Spec, want only faults")
@@ -71,8 +71,8 @@ func TestABrokenSpecShowsAllItsFaultsAtOnce(t *testing.T) {
 	})
 }
 
-func TestADoubtIsAWarningAndNoFault(t *testing.T) {
-	golden(t, "warnings", "warnings", func(t *testing.T, data []byte) string {
+func TestDoubtfulSettingIsWarningNotFault(t *testing.T) {
+	runGoldenFiles(t, "warnings", "warnings", func(t *testing.T, data []byte) string {
 		s, faults := Parse("homelab.yaml", data)
 		if err := faults.Err(); err != nil {
 			t.Fatal(err)

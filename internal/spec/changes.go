@@ -45,7 +45,7 @@ func (s *Spec) HasChosen(written *Spec, c Change) bool {
 		return key == "vmid" || s.choices[c.Item].has(key)
 	}
 	path := strings.Replace(c.Path, "*", c.Item, 1)
-	return below(s.root, path) != nil && below(written.root, path) == nil
+	return valueAtPath(s.root, path) != nil && valueAtPath(written.root, path) == nil
 }
 
 // has reports whether a key of the guest was chosen.
@@ -82,7 +82,7 @@ func (d *differ) compare(path, item string, was, is *yaml.Node) {
 		before := valuesOf(was)
 		after := valuesOf(is)
 		for _, key := range subkeysOf(path) {
-			d.compare(join(path, key), item, before[key], after[key])
+			d.compare(joinPath(path, key), item, before[key], after[key])
 		}
 		if len(before)+len(after) == 0 && !strings.HasSuffix(path, "*") { // an empty key overrides that of defaults
 			d.add(path, item, was, is)
@@ -129,7 +129,7 @@ func (d *differ) add(path, item string, was, is *yaml.Node) {
 
 // publicForms are the texts that the parser checks so strictly that they hold no secret.
 var publicForms = []string{
-	size("").Is, period("").Is, ipAddress.Is, vmidRange.Is, GuestKey("memory").Form.Is, GuestKey("host").Form.Is,
+	sizeForm("").Is, durationForm("").Is, ipAddress.Is, vmidRange.Is, GuestKey("memory").Form.Is, GuestKey("host").Form.Is,
 	byPath["k3s.version"].Form.Is, byPath["networks.*.range"].Form.Is, byPath["networks.*.subnet"].Form.Is,
 }
 

@@ -48,7 +48,7 @@ func (c *guestChecker) check(e guestEntry) {
 	g := e.guest
 	c.checkVMID(e)
 	if g.Was != "" && c.defines("guests", g.Was) {
-		c.fault(e.at("was"), e.path+".was", "%s is still a guest in the Spec; was must be the previous name of a renamed guest", g.Was)
+		c.addFault(e.nodeAt("was"), e.path+".was", "%s is still a guest in the Spec; was must be the previous name of a renamed guest", g.Was)
 	}
 
 	c.checkImage(e.origin("image"), "image", g.Image, ImageDisk)
@@ -66,11 +66,11 @@ func (c *guestChecker) check(e guestEntry) {
 	c.warnOfShortShutdown(e)
 
 	if g.K3s != nil {
-		at := e.at("k3s.name", "k3s")
-		claim(c.reader, c.nodeNames, g.NodeName(), e, at, "k3s", "the node name %s is already used by %s"+LineReference+": choose another", g.NodeName())
+		at := e.nodeAt("k3s.name", "k3s")
+		claimUniqueValue(c.reader, c.nodeNames, g.NodeName(), e, at, "k3s", "the node name %s is already used by %s"+LineReference+": choose another", g.NodeName())
 	}
 	if g.Standby() && g.OnBoot {
-		c.warn(e.at("onboot", "state"), e.path, "has state: stopped, but would start with its host: set onboot: false")
+		c.warn(e.nodeAt("onboot", "state"), e.path, "has state: stopped, but would start with its host: set onboot: false")
 	}
 }
 
@@ -80,11 +80,11 @@ type owner struct {
 	line int
 }
 
-// claim records the guest as the owner of a unique value, or reports a fault that names the earlier
+// claimUniqueValue records the guest as the owner of a unique value, or reports a fault that names the earlier
 // owner.
-func claim[K comparable](r *reader, owners map[K]owner, what K, e guestEntry, at *yaml.Node, suffix, format string, shown any) {
+func claimUniqueValue[K comparable](r *reader, owners map[K]owner, what K, e guestEntry, at *yaml.Node, suffix, format string, shown any) {
 	if first, taken := owners[what]; taken {
-		r.fault(at, strings.TrimSuffix(join(e.path, suffix), "."), format, shown, first.name, first.line)
+		r.addFault(at, strings.TrimSuffix(joinPath(e.path, suffix), "."), format, shown, first.name, first.line)
 		return
 	}
 	owners[what] = owner{name: e.guest.Name, line: at.Line}
@@ -94,20 +94,20 @@ func checkHosts(r *reader, s *Spec) {
 	seen := map[netip.Addr]owner{}
 	for _, name := range s.HostNames() {
 		h := s.Hosts[name]
-		path := join("hosts", name)
+		path := joinPath("hosts", name)
 		for _, network := range sortedKeys(h.Bridges) {
 			if !r.defines("networks", network) {
-				at := join(path, "bridges."+network)
-				r.fault(r.nodes[at], at, "there is no network %s%s", network, hint(network, s.NetworkNames()))
+				at := joinPath(path, "bridges."+network)
+				r.addFault(r.nodes[at], at, "there is no network %s%s", network, didYouMean(network, s.NetworkNames()))
 			}
 		}
 
 		if !h.Address.IsValid() {
 			continue
 		}
-		at := join(path, "address")
+		at := joinPath(path, "address")
 		if first, taken := seen[h.Address]; taken {
-			r.fault(r.nodes[at], at, "%s is already used by %s"+LineReference+": choose another", h.Address, first.name, first.line)
+			r.addFault(r.nodes[at], at, "%s is already used by %s"+LineReference+": choose another", h.Address, first.name, first.line)
 			continue
 		}
 		seen[h.Address] = owner{name: name, line: r.nodes[at].Line}
@@ -119,14 +119,14 @@ func (c *guestChecker) checkVMID(e guestEntry) {
 	if g.VMID == 0 {
 		return
 	}
-	at := e.at("vmid")
+	at := e.nodeAt("vmid")
 	if c.spec.Protected(g.VMID) {
-		c.fault(at, e.path, "VMID %d is listed under protect", g.VMID)
+		c.addFault(at, e.path, "VMID %d is listed under protect", g.VMID)
 	}
 	if templates := c.nodes["templates"]; templates != nil && c.spec.Templates.Contains(g.VMID) {
-		c.fault(at, e.path, "VMID %d is in the range reserved for templates"+LineReference, g.VMID, templates.Line)
+		c.addFault(at, e.path, "VMID %d is in the range reserved for templates"+LineReference, g.VMID, templates.Line)
 	}
-	claim(c.reader, c.vmids, g.VMID, e, at, "", "VMID %d is already used by %s"+LineReference+": choose another", g.VMID)
+	claimUniqueValue(c.reader, c.vmids, g.VMID, e, at, "", "VMID %d is already used by %s"+LineReference+": choose another", g.VMID)
 }
 
 // checkFree checks that the vmids range has enough free VMIDs for the guests without a vmid.
@@ -137,7 +137,7 @@ func (c *guestChecker) checkFree(unnamed int) {
 	r := c.spec.VMIDs
 	if r.First == 0 {
 		if c.open.VMIDs && !c.mayLeaveOpen() {
-			c.fault(c.spec.root, "", "has guests without a vmid, and no range for them (add vmids: 200-299)")
+			c.addFault(c.spec.root, "", "has guests without a vmid, and no range for them (add vmids: 200-299)")
 		}
 		return
 	}
@@ -159,7 +159,7 @@ func (c *guestChecker) checkFree(unnamed int) {
 
 	if free < unnamed {
 		line, column := locateNode(c.spec.root, "vmids")
-		c.fault(&yaml.Node{Line: line, Column: column}, "vmids", "the range has too few free VMIDs (%d free, %d needed)", max(0, free), unnamed)
+		c.addFault(&yaml.Node{Line: line, Column: column}, "vmids", "the range has too few free VMIDs (%d free, %d needed)", max(0, free), unnamed)
 	}
 }
 
@@ -179,7 +179,7 @@ func checkTemplates(r *reader, s *Spec) {
 
 	if v := s.VMIDs; ids.Overlaps(v) {
 		line, _ := locateNode(s.root, "vmids")
-		r.fault(n, "templates", "%s overlaps vmids %s"+LineReference, ids, v, line)
+		r.addFault(n, "templates", "%s overlaps vmids %s"+LineReference, ids, v, line)
 	}
 
 	_, protect := child(s.root, "protect")
@@ -187,12 +187,12 @@ func checkTemplates(r *reader, s *Spec) {
 		return
 	}
 	for i := range protect.Content {
-		item := r.nodes[index("protect", i)]
+		item := r.nodes[indexPath("protect", i)]
 		if item == nil {
 			continue // already reported
 		}
 		if v := readRange(item.Value); ids.Overlaps(v) {
-			r.fault(n, "templates", "%s overlaps protect %s"+LineReference, ids, v, item.Line)
+			r.addFault(n, "templates", "%s overlaps protect %s"+LineReference, ids, v, item.Line)
 		}
 	}
 }
@@ -207,8 +207,8 @@ func (c *guestChecker) checkImage(e guestEntry, key, name string, want ImageType
 		return
 	}
 
-	at := e.at(key)
-	path := join(e.path, key)
+	at := e.nodeAt(key)
+	path := joinPath(e.path, key)
 	switch {
 	case !c.defines("images", name) && image == nil:
 		known := c.imagesOf(want)
@@ -217,12 +217,12 @@ func (c *guestChecker) checkImage(e guestEntry, key, name string, want ImageType
 				known = append(known, named.Name)
 			}
 		}
-		c.fault(at, path, "there is no image %s%s", name, imageHint(name, known))
+		c.addFault(at, path, "there is no image %s%s", name, imageHint(name, known))
 	case image == nil: // already reported
 	case want == ImageISO:
-		c.fault(at, path, "%s is a disk image, but cdrom needs an image with type: iso%s", name, hint(name, c.imagesOf(want)))
+		c.addFault(at, path, "%s is a disk image, but cdrom needs an image with type: iso%s", name, didYouMean(name, c.imagesOf(want)))
 	default:
-		c.fault(at, path, "%s is an ISO file, but a system disk needs a cloud image; to attach the ISO, use cdrom: %s%s", name, name, hint(name, c.imagesOf(want)))
+		c.addFault(at, path, "%s is an ISO file, but a system disk needs a cloud image; to attach the ISO, use cdrom: %s%s", name, name, didYouMean(name, c.imagesOf(want)))
 	}
 }
 
@@ -232,16 +232,16 @@ func (c *guestChecker) imagesOf(t ImageType) []string {
 }
 
 func (c *guestChecker) checkNIC(e guestEntry, i int, nic NIC) {
-	suffix := index("networks", i)
-	at := func(key string) *yaml.Node { return e.at(suffix+"."+key, suffix, "networks") }
+	suffix := indexPath("networks", i)
+	at := func(key string) *yaml.Node { return e.nodeAt(suffix+"."+key, suffix, "networks") }
 	if nic.Network != "" && !c.defines("networks", nic.Network) {
-		c.fault(at("network"), join(e.path, suffix), "there is no network %s%s", nic.Network, hint(nic.Network, c.spec.NetworkNames()))
+		c.addFault(at("network"), joinPath(e.path, suffix), "there is no network %s%s", nic.Network, didYouMean(nic.Network, c.spec.NetworkNames()))
 	}
 	if nic.MAC != "" {
-		claim(c.reader, c.macs, nic.MAC, e, at("mac"), suffix+".mac", "%s is already used by %s"+LineReference+": choose another", nic.MAC)
+		claimUniqueValue(c.reader, c.macs, nic.MAC, e, at("mac"), suffix+".mac", "%s is already used by %s"+LineReference+": choose another", nic.MAC)
 	}
 	if nic.Address.IsValid() {
-		claim(c.reader, c.addresses, nic.Address.Addr(), e, at("ip"), suffix+".ip", "%s is already used by %s"+LineReference+": choose another", nic.Address.Addr())
+		claimUniqueValue(c.reader, c.addresses, nic.Address.Addr(), e, at("ip"), suffix+".ip", "%s is already used by %s"+LineReference+": choose another", nic.Address.Addr())
 	}
 }
 
@@ -255,7 +255,7 @@ func (c *guestChecker) checkPlace(e guestEntry) {
 	h := c.spec.Hosts[g.Host]
 	if h == nil {
 		if !c.defines("hosts", g.Host) && (!c.open.AllHosts || !c.mayLeaveOpen()) {
-			c.fault(e.at("host"), join(e.path, "host"), "there is no host %s%s", g.Host, hint(g.Host, c.spec.HostNames()))
+			c.addFault(e.nodeAt("host"), joinPath(e.path, "host"), "there is no host %s%s", g.Host, didYouMean(g.Host, c.spec.HostNames()))
 		}
 		return
 	}
@@ -264,7 +264,7 @@ func (c *guestChecker) checkPlace(e guestEntry) {
 	}
 
 	if h.Limits.CPUs > 0 && g.CPUs > h.Limits.CPUs {
-		c.fault(e.at("cpus"), join(e.path, "cpus"), "%d exceeds the CPU limit per guest on host %s (%d)", g.CPUs, h.Name, h.Limits.CPUs)
+		c.addFault(e.nodeAt("cpus"), joinPath(e.path, "cpus"), "%d exceeds the CPU limit per guest on host %s (%d)", g.CPUs, h.Name, h.Limits.CPUs)
 	}
 
 	for i, nic := range g.NICs {
@@ -272,8 +272,8 @@ func (c *guestChecker) checkPlace(e guestEntry) {
 			continue
 		}
 		if _, ok := h.Bridge(nic.Network); !ok && !c.mayLeaveOpen() {
-			at := index("networks", i)
-			c.fault(e.at(at+".network", at, "networks"), join(e.path, at), "host %s has no bridge for network %s: add it to hosts.%s.bridges (e.g. %[2]s: vmbr0)", h.Name, nic.Network, h.Name)
+			at := indexPath("networks", i)
+			c.addFault(e.nodeAt(at+".network", at, "networks"), joinPath(e.path, at), "host %s has no bridge for network %s: add it to hosts.%s.bridges (e.g. %[2]s: vmbr0)", h.Name, nic.Network, h.Name)
 		}
 	}
 
@@ -282,9 +282,9 @@ func (c *guestChecker) checkPlace(e guestEntry) {
 		if kind := h.StorageKind(disk.Storage); kind != "" {
 			g.DataDisks[i].Storage = kind
 		} else if !c.mayLeaveOpen() {
-			at := index("dataDisks", i) + ".storage"
-			c.fault(e.at(at), join(e.path, at), "%s is not a key of hosts.%s.storage%s", disk.Storage, h.Name,
-				cmp.Or(hint(disk.Storage, sortedKeys(h.Storages)), "; add it there, e.g. "+disk.Storage+": PROXMOX-STORAGE"))
+			at := indexPath("dataDisks", i) + ".storage"
+			c.addFault(e.nodeAt(at), joinPath(e.path, at), "%s is not a key of hosts.%s.storage%s", disk.Storage, h.Name,
+				cmp.Or(didYouMean(disk.Storage, sortedKeys(h.Storages)), "; add it there, e.g. "+disk.Storage+": PROXMOX-STORAGE"))
 		}
 	}
 }
@@ -304,7 +304,7 @@ func (c *guestChecker) checkStorages(h *Host) {
 	path := "hosts." + h.Name + ".storage"
 	var at yaml.Node
 	at.Line, at.Column = c.spec.Line(path)
-	c.fault(&at, path, "names no storage for %s (e.g. storage: {disks: local-lvm, images: local, snippets: local})", human.Either(lacks))
+	c.addFault(&at, path, "names no storage for %s (e.g. storage: {disks: local-lvm, images: local, snippets: local})", human.Either(lacks))
 }
 
 // StorageKind returns the key in the host's storage section for a key, or for a storage's name in
@@ -332,15 +332,15 @@ func (c *guestChecker) checkRoute(e guestEntry) {
 			return
 		}
 	}
-	c.warn(e.at("networks"), join(e.path, "networks"), "has fixed addresses, but no network with a gateway: k3s needs a default route")
+	c.warn(e.nodeAt("networks"), joinPath(e.path, "networks"), "has fixed addresses, but no network with a gateway: k3s needs a default route")
 }
 
 // checkDevices checks PCI and USB passthrough. Guests may share a device only if at most one of
 // them is meant to run.
 func (c *guestChecker) checkDevices(e guestEntry) {
 	g := e.guest
-	if slices.ContainsFunc(g.PCI, pcieFlag) && !q35(g.Machine) {
-		c.fault(e.at("pci"), join(e.path, "pci"), "pcie=1 needs machine: q35")
+	if slices.ContainsFunc(g.PCI, hasPCIeFlag) && !isQ35(g.Machine) {
+		c.addFault(e.nodeAt("pci"), joinPath(e.path, "pci"), "pcie=1 needs machine: q35")
 	}
 
 	if g.Standby() || g.Host == "" {
@@ -351,8 +351,8 @@ func (c *guestChecker) checkDevices(e guestEntry) {
 		devices []string
 	}{{"pci", g.PCI}, {"usb", g.USB}} {
 		for _, device := range list.devices {
-			for _, a := range exclusive(device) {
-				claim(c.reader, c.devices, g.Host+" "+list.key+" "+a, e, e.at(list.key), list.key, "%s is also passed through to %s"+LineReference, a)
+			for _, a := range exclusiveAddresses(device) {
+				claimUniqueValue(c.reader, c.devices, g.Host+" "+list.key+" "+a, e, e.nodeAt(list.key), list.key, "%s is also passed through to %s"+LineReference, a)
 			}
 		}
 	}

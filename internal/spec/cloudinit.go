@@ -15,13 +15,13 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// isCloudInitFile reports whether a cloudInit value is a file name. A multi-line string is a file's
+// isCloudInitFile reports whether a inlineCloudInit value is a file name. A multi-line string is a file's
 // content instead.
 func isCloudInitFile(n *yaml.Node) bool {
 	return isText(n) && n.Value != "" && !strings.Contains(n.Value, "\n")
 }
 
-// userData is a guest's cloudInit, merged over that of defaults.
+// userData is a guest's inlineCloudInit, merged over that of defaults.
 type userData struct {
 	config *cloudinit.Config
 	node   *yaml.Node // the last value that was merged
@@ -29,10 +29,10 @@ type userData struct {
 	login  string // set only in the keys of guestReader.fitted
 }
 
-// readCloudInit reads a guest's cloudInit key, and merges it over the one in defaults.
+// readCloudInit reads a guest's inlineCloudInit key, and merges it over the one in defaults.
 func readCloudInit(m *mapping, e *guestEntry) {
 	n := m.value("cloudInit")
-	at := m.at("cloudInit")
+	at := m.pathOf("cloudInit")
 	if n == nil {
 		return
 	}
@@ -54,7 +54,7 @@ func readCloudInit(m *mapping, e *guestEntry) {
 		if isText(n) {
 			reportCloudInit(m.r, f, n, at, lineOf(f))
 		} else {
-			reportCloudInit(m.r, f, f.Node, strings.TrimSuffix(join(at, f.Path), "."), f.Message+hint(f.Path, f.Known))
+			reportCloudInit(m.r, f, f.Node, strings.TrimSuffix(joinPath(at, f.Path), "."), f.Message+didYouMean(f.Path, f.Known))
 		}
 	}
 
@@ -63,7 +63,7 @@ func readCloudInit(m *mapping, e *guestEntry) {
 	}
 	merged, err := c.Over(e.cloudInit.config)
 	if err != nil {
-		m.r.fault(n, at, "%s", err)
+		m.r.addFault(n, at, "%s", err)
 		return
 	}
 	e.cloudInit = userData{config: merged, node: n, path: at}
@@ -74,7 +74,7 @@ func isText(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!
 func reportCloudInit(r *reader, f cloudinit.Fault, n *yaml.Node, path, message string) {
 	switch f.Severity {
 	case cloudinit.Error:
-		r.fault(n, path, "%s", message)
+		r.addFault(n, path, "%s", message)
 	case cloudinit.Warning:
 		r.warn(n, path, "%s", message)
 	case cloudinit.NewerAgent:
@@ -82,7 +82,7 @@ func reportCloudInit(r *reader, f cloudinit.Fault, n *yaml.Node, path, message s
 }
 
 // fitCloudInit makes the guest's CloudInit for its login user and hostname. Guests with the same
-// cloudInit and user share the result.
+// inlineCloudInit and user share the result.
 func (r *guestReader) fitCloudInit(e guestEntry) {
 	g := e.guest
 	data := e.cloudInit
@@ -119,18 +119,18 @@ func lineOf(f cloudinit.Fault) string {
 	if f.Path == "" {
 		return fmt.Sprintf("line %d: %s", f.Node.Line, f.Message)
 	}
-	return fmt.Sprintf("line %d: %s: %s%s", f.Node.Line, f.Path, f.Message, hint(f.Path, f.Known))
+	return fmt.Sprintf("line %d: %s: %s%s", f.Node.Line, f.Path, f.Message, didYouMean(f.Path, f.Known))
 }
 
-// cloudInit replaces a cloudInit file name with the file's content.
-func (in *inliner) cloudInit(n *yaml.Node, path string) {
+// inlineCloudInit replaces a inlineCloudInit file name with the file's content.
+func (in *inliner) inlineCloudInit(n *yaml.Node, path string) {
 	_, v := child(n, "cloudInit")
 	if v == nil || !isCloudInitFile(v) || in.done[v] {
 		return
 	}
 
 	in.done[v] = true
-	f := Fault{File: in.name, Line: v.Line, Column: v.Column, Path: join(path, "cloudInit")}
+	f := Fault{File: in.name, Line: v.Line, Column: v.Column, Path: joinPath(path, "cloudInit")}
 	data, err := in.read(v.Value)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -145,7 +145,7 @@ func (in *inliner) cloudInit(n *yaml.Node, path string) {
 
 	c, faults := cloudinit.ReadText(string(data), cloudschema.Check)
 	for _, fault := range faults.Of(cloudinit.Error) {
-		f.Message = masked(v.Value + ": " + lineOf(fault))
+		f.Message = maskCredentials(v.Value + ": " + lineOf(fault))
 		in.faults = append(in.faults, f)
 	}
 	if c != nil {

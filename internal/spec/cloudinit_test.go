@@ -13,7 +13,7 @@ func withCloudInit(t *testing.T, defaults, guest string) string {
 	return strings.Replace(text, "    vmid: 108\n", "    vmid: 108\n"+guest, 1)
 }
 
-func TestCloudInitOfAGuestGoesOverThatOfDefaults(t *testing.T) {
+func TestGuestCloudInitOverridesDefaults(t *testing.T) {
 	s, faults := Parse("homelab.yaml", []byte(withCloudInit(t,
 		"  cloudInit: {packages: [git], timezone: UTC}\n",
 		"    cloudInit:\n      packages:\n      runcmd: [echo hi]\n")))
@@ -24,7 +24,7 @@ func TestCloudInitOfAGuestGoesOverThatOfDefaults(t *testing.T) {
 	expect.DeepEqual(t, "inherited cloudInit", s.Guests["k3s-vm-pve"].CloudInit, "packages: [git]\ntimezone: UTC\n")
 }
 
-func TestAFileOfCloudInitIsSentWithTheSpec(t *testing.T) {
+func TestCloudInitFileIsSentWithSpec(t *testing.T) {
 	text := withCloudInit(t, "  cloudInit: common.yaml\n", "    cloudInit: ~/gone.yaml\n")
 	s, faults := Parse("homelab.yaml", []byte(text))
 	if err := faults.Err(); err != nil {
@@ -34,7 +34,7 @@ func TestAFileOfCloudInitIsSentWithTheSpec(t *testing.T) {
 	expect.DeepEqual(t, "inherited file", s.Guests["k3s-vm-pve"].CloudInitFile, "common.yaml")
 
 	files := map[string]string{"~/.ssh/id_ed25519.pub": laptop, "common.yaml": "#cloud-config\npackages: [\"ñ\"]"}
-	inlined, missing, _, faults := InlineFiles("homelab.yaml", []byte(text), disk(files), noFolder)
+	inlined, missing, _, faults := InlineFiles("homelab.yaml", []byte(text), fakeFiles(files), noFolder)
 	mustBeNone(t, "faults", faults)
 	gone := onlyFault(t, missing)
 	expect.DeepEqual(t, "path", gone.Path, "guests.k3s-vm-still-fawn.cloudInit")
@@ -42,7 +42,7 @@ func TestAFileOfCloudInitIsSentWithTheSpec(t *testing.T) {
 	expect.DeepEqual(t, "inlined cloudInit", mustParse(t, inlined).Guests["k3s-vm-pve"].CloudInit, "packages: [\"ñ\"]\n")
 
 	files["common.yaml"] = "#cloud-config\n\npackages: {a: b}\nruncmds: [a]\n"
-	_, _, _, faults = InlineFiles("homelab.yaml", []byte(text), disk(files), noFolder)
+	_, _, _, faults = InlineFiles("homelab.yaml", []byte(text), fakeFiles(files), noFolder)
 	var got []string
 	for _, f := range faults {
 		got = append(got, f.Path+": "+f.Message)
@@ -58,7 +58,7 @@ func TestAnotherLoginUserIsComparedWithDefaults(t *testing.T) {
 	expect.DeepEqual(t, "message", fault.Message, "users[0].shell: could lock out the host agent, which logs in as me; remove this key")
 }
 
-func TestAHostnameInCloudInitMustBeTheGuests(t *testing.T) {
+func TestCloudInitHostnameMustMatchGuest(t *testing.T) {
 	if got := mustParse(t, smallWith("GUEST", "cloudInit: {hostname: one, timezone: UTC}")).Guests["one"].CloudInit; got != "timezone: UTC\n" {
 		t.Errorf("cloudInit = %q, want only the timezone", got)
 	}

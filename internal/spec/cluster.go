@@ -21,59 +21,59 @@ var hostPattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\.[a-z
 
 // readK3s reads the section k3s into the draft.
 func readK3s(r *reader, d *draft, key, n *yaml.Node) {
-	m := r.mapping(n, "k3s")
+	m := r.readMapping(n, "k3s")
 	c := &K3s{Source: Source{Script: DefaultScript}, Config: map[string]any{}, Snapshots: DefaultSnapshots}
 	d.spec.K3s = c
 
 	c.Version = readK3sVersion(m, d, key)
 	if n := m.value("existing"); n != nil {
-		c.Existing = readExisting(r, n, m.at("existing"))
+		c.Existing = readExisting(r, n, m.pathOf("existing"))
 	}
 	if n := m.value("endpoint"); n != nil {
-		readEndpoint(r, n, m.at("endpoint"), c)
+		readEndpoint(r, n, m.pathOf("endpoint"), c)
 	}
-	if v, ok := m.text("region"); ok {
+	if v, ok := m.readText("region"); ok {
 		c.Region = v
 		if !labelName.MatchString(v) {
-			m.fault("region", "%s is not a valid label value (e.g. home)", show(v))
+			m.addFault("region", "%s is not a valid label value (e.g. home)", showValue(v))
 		}
 	}
 
-	if v, ok := m.boolean("checkUpdates"); ok {
+	if v, ok := m.readBool("checkUpdates"); ok {
 		c.NoUpdateCheck = !v
 	}
 	c.Verify = readVerify(m)
-	if v, ok := word[Override](m, "overrideBudgets"); ok && v != OverrideOutsideWindows {
+	if v, ok := readEnum[Override](m, "overrideBudgets"); ok && v != OverrideOutsideWindows {
 		c.OverrideBudgets = v
 	}
 
 	readK3sFiles(m, c)
 	if n := m.value("source"); n != nil {
-		readK3sSource(r.mapping(n, m.at("source")), c)
+		readK3sSource(r.readMapping(n, m.pathOf("source")), c)
 	}
 
 	if n := m.value("config"); n != nil {
-		readK3sConfig(r, n, m.at("config"), c.Config, false)
+		readK3sConfig(r, n, m.pathOf("config"), c.Config, false)
 	}
 	for key, into := range map[string]*NodeSettings{"servers": &c.Servers, "agents": &c.Agents} {
 		if n := m.value(key); n != nil && aNumber.MatchString(n.Value) {
-			r.fault(n, m.at(key), "must contain settings, not a number; write %s", otherWord(m.by[key], m.known))
+			r.addFault(n, m.pathOf(key), "must contain settings, not a number; write %s", replacementForKey(m.by[key], m.known))
 		} else if n != nil {
-			role := r.mapping(n, m.at(key))
+			role := r.readMapping(n, m.pathOf(key))
 			*into = readNodeSettings(role, false)
 			role.reportUnknownKeys()
 		}
 	}
 
 	if n := m.value("snapshots"); n != nil {
-		readSnapshots(r, n, m.at("snapshots"), &c.Snapshots)
+		readSnapshots(r, n, m.pathOf("snapshots"), &c.Snapshots)
 	}
 	m.reportUnknownKeys()
 }
 
 // readK3sVersion reads k3s.version. It returns "" for a channel.
 func readK3sVersion(m *mapping, d *draft, key *yaml.Node) string {
-	v, ok := m.text("version")
+	v, ok := m.readText("version")
 	channel, open := k3s.ParseChannel(v)
 	if !m.has("version") {
 		channel = k3s.Stable
@@ -85,12 +85,12 @@ func readK3sVersion(m *mapping, d *draft, key *yaml.Node) string {
 	case open && d.mayLeaveOpen():
 		d.open.Channel = channel
 	case open:
-		m.missing(key, "version", ": write the version of k3s (e.g. v1.35.0+k3s1)")
+		m.reportMissing(key, "version", ": write the version of k3s (e.g. v1.35.0+k3s1)")
 	case err == nil:
 		return version
 	case ok:
 		_, err = k3s.ParseVersion(v) // quotes what was written
-		m.fault("version", "%s", err)
+		m.addFault("version", "%s", err)
 	}
 	return ""
 }
@@ -99,14 +99,14 @@ func readK3sVersion(m *mapping, d *draft, key *yaml.Node) string {
 func readK3sSource(m *mapping, c *K3s) {
 	for key, into := range map[string]*string{"script": &c.Source.Script, "binary": &c.Source.Binary} {
 		if n := m.value(key); n != nil {
-			*into = readSource(m.r, n, m.at(key))
+			*into = readSource(m.r, n, m.pathOf(key))
 		}
 	}
 	if n := m.value("releases"); n != nil {
-		c.Source.Releases = readK3sReleases(m.r, n, m.at("releases"))
+		c.Source.Releases = readK3sReleases(m.r, n, m.pathOf("releases"))
 	}
 	if n := m.value("images"); n != nil {
-		readK3sImages(m.r, n, m.at("images"), c)
+		readK3sImages(m.r, n, m.pathOf("images"), c)
 	}
 	m.reportUnknownKeys()
 }
@@ -116,15 +116,15 @@ func readK3sSource(m *mapping, c *K3s) {
 const minSnapshots = 10 * time.Minute
 
 func readSnapshots(r *reader, n *yaml.Node, path string, s *Snapshots) {
-	m := r.mapping(n, path)
+	m := r.readMapping(n, path)
 	if n := m.value("every"); n != nil {
-		if text, ok := r.scalar(n, m.at("every")); ok {
+		if text, ok := r.readScalar(n, m.pathOf("every")); ok {
 			every, err := parseDaysOrDuration(text)
 			switch {
 			case err != nil:
-				r.fault(n, m.at("every"), "%s is not a duration (try 12h or 1d, or 0 for no snapshots)", show(text))
+				r.addFault(n, m.pathOf("every"), "%s is not a duration (try 12h or 1d, or 0 for no snapshots)", showValue(text))
 			case every > 0 && every < minSnapshots:
-				r.fault(n, m.at("every"), "%s is too short: use at least 10m, or 0 for no snapshots", show(text))
+				r.addFault(n, m.pathOf("every"), "%s is too short: use at least 10m, or 0 for no snapshots", showValue(text))
 			}
 			s.Every = every
 		}
@@ -151,9 +151,9 @@ func inheritRoles(k *K3s, guests []guestEntry) {
 		if e.guest.IsAgent() {
 			role = k.Agents
 		}
-		inherited := over(labelsOf(k.Config[k3s.NodeLabel]), role.allLabels())
-		m.Labels = over(inherited, m.allLabels())
-		m.Config = maps.Clone(over(role.Config, m.Config))
+		inherited := mergeMaps(labelsOf(k.Config[k3s.NodeLabel]), role.allLabels())
+		m.Labels = mergeMaps(inherited, m.allLabels())
+		m.Config = maps.Clone(mergeMaps(role.Config, m.Config))
 		delete(m.Config, k3s.NodeLabel)
 		all := slices.Concat(role.Taints, m.Taints, k3s.SettingValues(k.ConfigOf(m)["node-taint"]))
 		m.Taints = slices.Compact(slices.Sorted(slices.Values(all)))
@@ -162,7 +162,7 @@ func inheritRoles(k *K3s, guests []guestEntry) {
 }
 
 func (s NodeSettings) allLabels() map[string]string {
-	return over(labelsOf(s.Config[k3s.NodeLabel]), s.Labels)
+	return mergeMaps(labelsOf(s.Config[k3s.NodeLabel]), s.Labels)
 }
 
 // labelsOf reads the setting node-label. Its labels are managed like those of the key labels.
@@ -178,15 +178,15 @@ func labelsOf(setting any) map[string]string {
 // checkNodeLabels checks the labels of the setting node-label.
 func checkNodeLabels(r *reader, n *yaml.Node, at string, setting any) {
 	for key, value := range labelsOf(setting) {
-		if badLabelKey(key) != "" || !isLabelValue(value) {
-			r.fault(n, at, "%s is not a label that a Spec can set (e.g. disk=ssd)", show(key+"="+value))
+		if whyBadLabelKey(key) != "" || !isLabelValue(value) {
+			r.addFault(n, at, "%s is not a label that a Spec can set (e.g. disk=ssd)", showValue(key+"="+value))
 		}
 	}
 }
 
 // readSource reads a URL, or the absolute path of a file on the hosts.
 func readSource(r *reader, n *yaml.Node, path string) string {
-	s, ok := r.text(n, path)
+	s, ok := r.readText(n, path)
 	if !ok {
 		return ""
 	}
@@ -194,12 +194,12 @@ func readSource(r *reader, n *yaml.Node, path string) string {
 		return s
 	}
 
-	if reason := badURL(s); reason != "" {
-		r.fault(n, path, "%s %s; use a URL or an absolute path on the hosts", showURL(s), reason)
+	if reason := whyBadURL(s); reason != "" {
+		r.addFault(n, path, "%s %s; use a URL or an absolute path on the hosts", showURL(s), reason)
 		return ""
 	}
 	if hasUser(s) {
-		r.fault(n, path, "%s contains a password, which others could read in the stored Spec", showURL(s))
+		r.addFault(n, path, "%s contains a password, which others could read in the stored Spec", showURL(s))
 		return ""
 	}
 	if strings.HasPrefix(s, "http://") {
@@ -209,9 +209,9 @@ func readSource(r *reader, n *yaml.Node, path string) string {
 }
 
 func readExisting(r *reader, n *yaml.Node, path string) *Existing {
-	m := r.mapping(n, path)
+	m := r.readMapping(n, path)
 	x := &Existing{}
-	if v, ok := m.text("server"); ok {
+	if v, ok := m.readText("server"); ok {
 		node := m.by["server"].value
 		user, host, named := strings.Cut(v, "@")
 		addr, err := netip.ParseAddr(strings.Trim(host, "[]"))
@@ -225,28 +225,28 @@ func readExisting(r *reader, n *yaml.Node, path string) *Existing {
 
 		switch {
 		case !named || err != nil || addr.IsUnspecified() || addr.IsMulticast():
-			r.fault(node, m.at("server"), "%s is not USER@ADDRESS (an IP address, and :PORT if it is not 22)", show(v))
+			r.addFault(node, m.pathOf("server"), "%s is not USER@ADDRESS (an IP address, and :PORT if it is not 22)", showValue(v))
 		case !userPattern.MatchString(user):
-			r.fault(node, m.at("server"), "%s is not a user name", show(user))
+			r.addFault(node, m.pathOf("server"), "%s is not a user name", showValue(user))
 		case strings.HasSuffix(host, ":0"):
-			r.fault(node, m.at("server"), "0 is not a port")
+			r.addFault(node, m.pathOf("server"), "0 is not a port")
 		}
 		x.User = user
 		x.Address = addr.Unmap()
 	} else if !m.has("server") {
-		m.missing(n, "server", " (e.g. ubuntu@192.0.2.210)")
+		m.reportMissing(n, "server", " (e.g. ubuntu@192.0.2.210)")
 	}
 
-	if v, ok := m.text("hostKey"); ok {
+	if v, ok := m.readText("hostKey"); ok {
 		x.HostKey = strings.TrimSpace(v)
 		if host, key, _ := strings.Cut(x.HostKey, " "); x.Address.IsValid() && strings.Contains(host, x.Address.String()) {
 			x.HostKey = key // ssh-keyscan prints the address first
 		}
 		if _, _, options, rest, err := ssh.ParseAuthorizedKey([]byte(x.HostKey)); err != nil || len(options) > 0 || len(rest) > 0 {
-			m.fault("hostKey", "is not a public host key (e.g. ssh-ed25519 AAAA…)")
+			m.addFault("hostKey", "is not a public host key (e.g. ssh-ed25519 AAAA…)")
 		}
 	} else if !m.has("hostKey") {
-		m.missing(n, "hostKey", ", which verifies the server's identity (to get it, run ssh-keyscan ADDRESS on a trusted machine)")
+		m.reportMissing(n, "hostKey", ", which verifies the server's identity (to get it, run ssh-keyscan ADDRESS on a trusted machine)")
 	}
 
 	m.reportUnknownKeys()
@@ -256,19 +256,19 @@ func readExisting(r *reader, n *yaml.Node, path string) *Existing {
 // readK3sConfig reads the settings that go verbatim into k3s's config.yaml. one is true for the config
 // of a single guest.
 func readK3sConfig(r *reader, n *yaml.Node, path string, into map[string]any, one bool) {
-	m := r.mapping(n, path)
+	m := r.readMapping(n, path)
 	for _, key := range m.order {
 		value := m.by[key].value
-		at := m.at(key)
+		at := m.pathOf(key)
 		if k3s.Redundant(key, value.Value) {
 			continue
 		}
 		if reason, owned := k3s.OwnedKey(key); owned && key != k3s.NodeLabel {
-			r.fault(m.by[key].key, at, "%s", reason)
+			r.addFault(m.by[key].key, at, "%s", reason)
 			continue
 		}
 		if one && k3s.Shared(key) {
-			r.fault(m.by[key].key, at, "must be the same on all servers; move it to k3s.config")
+			r.addFault(m.by[key].key, at, "must be the same on all servers; move it to k3s.config")
 			continue
 		}
 
@@ -280,15 +280,15 @@ func readK3sConfig(r *reader, n *yaml.Node, path string, into map[string]any, on
 		case yaml.SequenceNode:
 			list := []string{}
 			for i, item := range value.Content {
-				if s, ok := r.scalar(item, index(at, i)); ok {
+				if s, ok := r.readScalar(item, indexPath(at, i)); ok {
 					list = append(list, s)
 				}
 			}
 			into[key] = list
 		case yaml.MappingNode:
-			r.fault(value, at, "must be a value or a list of values, not a mapping")
+			r.addFault(value, at, "must be a value or a list of values, not a mapping")
 		default:
-			s, ok := r.scalar(value, at)
+			s, ok := r.readScalar(value, at)
 			if !ok {
 				continue
 			}
@@ -299,5 +299,5 @@ func readK3sConfig(r *reader, n *yaml.Node, path string, into map[string]any, on
 		}
 	}
 
-	checkNodeLabels(r, n, m.at(k3s.NodeLabel), into[k3s.NodeLabel])
+	checkNodeLabels(r, n, m.pathOf(k3s.NodeLabel), into[k3s.NodeLabel])
 }

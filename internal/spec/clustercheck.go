@@ -17,18 +17,18 @@ type clusterChecker struct {
 
 func checkCluster(r *reader, s *Spec, guests []guestEntry) {
 	c := &clusterChecker{r, s, guests}
-	c.checkMembers()
+	c.checkNodes()
 	c.warnOfOverlap()
 	c.warnOfSecrets()
-	c.warnOfSlips()
+	c.warnOfMistakes()
 	c.checkNeighbours()
 }
 
-func (c *clusterChecker) checkMembers() {
+func (c *clusterChecker) checkNodes() {
 	var servers, agents []guestEntry // only the first agent matters
 	for _, e := range c.guests {
 		switch {
-		case e.guest.IsServer() && !e.guest.Standby() && c.enabled(e.guest.Host):
+		case e.guest.IsServer() && !e.guest.Standby() && c.isHostEnabled(e.guest.Host):
 			servers = append(servers, e)
 		case e.guest.IsAgent() && len(agents) == 0:
 			agents = append(agents, e)
@@ -44,13 +44,13 @@ func (c *clusterChecker) checkMembers() {
 		return // an existing cluster may have servers outside the Spec
 	}
 
-	if len(servers) == 0 && len(agents) > 0 && !c.anyServer() && !c.anyInvalidRole() {
-		c.fault(agents[0].at("k3s"), join(agents[0].path, "k3s"), "no running guest has role: server, so the workers have no cluster to join")
+	if len(servers) == 0 && len(agents) > 0 && !c.hasServer() && !c.hasInvalidRole() {
+		c.addFault(agents[0].nodeAt("k3s"), joinPath(agents[0].path, "k3s"), "no running guest has role: server, so the workers have no cluster to join")
 	}
 	if n := len(servers); n > 0 && n%2 == 0 {
 		last := servers[n-1]
-		c.warn(last.at("k3s"), join(last.path, "k3s"), "%d servers tolerate the failure of %s, the same as %d: use an odd number",
-			n, count((n-1)/2), n-1)
+		c.warn(last.nodeAt("k3s"), joinPath(last.path, "k3s"), "%d servers tolerate the failure of %s, the same as %d: use an odd number",
+			n, countText((n-1)/2), n-1)
 	}
 	c.checkPlacement(servers)
 }
@@ -62,7 +62,7 @@ func (c *clusterChecker) checkPlacement(servers []guestEntry) {
 		hostOfServer[e.guest.Name] = e.guest.Host
 	}
 	host, crowd := k3s.CrowdedHost(hostOfServer)
-	hosts := slices.DeleteFunc(c.spec.HostNames(), func(name string) bool { return !c.enabled(name) })
+	hosts := slices.DeleteFunc(c.spec.HostNames(), func(name string) bool { return !c.isHostEnabled(name) })
 	if len(hosts) < 2 || !slices.Contains(hosts, host) {
 		return
 	}
@@ -73,28 +73,28 @@ func (c *clusterChecker) checkPlacement(servers []guestEntry) {
 	}
 	lastName := crowd[len(crowd)-1]
 	last := servers[slices.IndexFunc(servers, func(e guestEntry) bool { return e.guest.Name == lastName })]
-	c.warn(last.at("host"), join(last.path, "host"), "%d of %d servers are on %s (%s), so the cluster stops if that host fails: %s",
+	c.warn(last.nodeAt("host"), joinPath(last.path, "host"), "%d of %d servers are on %s (%s), so the cluster stops if that host fails: %s",
 		len(crowd), len(servers), host, strings.Join(crowd, ", "), advice)
 }
 
-// anyServer reports whether any guest that is meant to run is a server. Disabled hosts count,
+// hasServer reports whether any guest that is meant to run is a server. Disabled hosts count,
 // because the cluster may have been created while they were enabled.
-func (c *clusterChecker) anyServer() bool {
+func (c *clusterChecker) hasServer() bool {
 	return slices.ContainsFunc(c.guests, func(e guestEntry) bool { return e.guest.IsServer() && !e.guest.Standby() })
 }
 
-// anyInvalidRole reports whether any node has a missing or invalid role, which has been reported
+// hasInvalidRole reports whether any node has a missing or invalid role, which has been reported
 // already.
-func (c *clusterChecker) anyInvalidRole() bool {
+func (c *clusterChecker) hasInvalidRole() bool {
 	return slices.ContainsFunc(c.guests, func(e guestEntry) bool { return e.guest.K3s != nil && e.guest.K3s.Role == "" })
 }
 
-func (c *clusterChecker) enabled(host string) bool {
+func (c *clusterChecker) isHostEnabled(host string) bool {
 	h := c.spec.Hosts[host]
 	return h == nil || h.Enabled
 }
 
-func count(n int) string {
+func countText(n int) string {
 	if n == 0 {
 		return "none"
 	}
@@ -117,8 +117,8 @@ func (c *clusterChecker) checkPerNodeSettings() {
 				otherRole := section.role != "" && section.role != m.Role
 				return otherRole || k3s.OfRole(m.Role, section.config)[key] == nil
 			})
-			if n := c.nodes[join(path, key)]; n != nil && k3s.IsPerNode(key) && len(gets) > 1 {
-				c.fault(n, join(path, key), "applies to a single node; move it to guests.NAME.k3s.config")
+			if n := c.nodes[joinPath(path, key)]; n != nil && k3s.IsPerNode(key) && len(gets) > 1 {
+				c.addFault(n, joinPath(path, key), "applies to a single node; move it to guests.NAME.k3s.config")
 			}
 		}
 	}
@@ -138,7 +138,7 @@ func (c *clusterChecker) checkVIP() {
 	for _, name := range c.spec.GuestNames() {
 		for _, nic := range c.spec.Guests[name].NICs {
 			if nic.Address.Addr() == vip {
-				c.fault(n, "k3s.endpoint.vip", "%s is the address of guest %s; choose an unused address", vip, name)
+				c.addFault(n, "k3s.endpoint.vip", "%s is the address of guest %s; choose an unused address", vip, name)
 			}
 		}
 	}
@@ -147,7 +147,7 @@ func (c *clusterChecker) checkVIP() {
 	for _, name := range c.spec.NetworkNames() {
 		network := c.spec.Networks[name]
 		if network.Gateway == vip {
-			c.fault(n, "k3s.endpoint.vip", "%s is the gateway of network %s; choose an unused address", vip, name)
+			c.addFault(n, "k3s.endpoint.vip", "%s is the gateway of network %s; choose an unused address", vip, name)
 		}
 		sameFamily := network.Subnet.Addr().BitLen() == vip.BitLen()
 		outside = outside && sameFamily && !network.Subnet.Contains(vip)

@@ -27,7 +27,7 @@ var rivals = map[string]string{
 	"CustomResourceDefinition/gateways.gateway.networking.k8s.io": "gateway-api-crd",
 }
 
-func (c *clusterChecker) warnOfSlips() {
+func (c *clusterChecker) warnOfMistakes() {
 	if c.spec.K3s == nil {
 		return
 	}
@@ -39,7 +39,7 @@ func (c *clusterChecker) warnOfSlips() {
 	settings := c.spec.serverSettings()
 	disabled := k3s.ListItems("disable", settings["disable"]+" "+settings["disable+"])
 	c.warnOfDisabled(disabled)
-	c.warnOfRivals(disabled)
+	c.warnOfConflictingAddons(disabled)
 	c.warnOfTaints()
 }
 
@@ -55,7 +55,7 @@ func (c *clusterChecker) warnOfDisabled(disabled []string) {
 		if slices.Contains(packaged, name) {
 			continue
 		}
-		meant := nearest(name, packaged)
+		meant := nearestWord(name, packaged)
 		if strings.HasPrefix(name, "local-path") {
 			meant = "local-storage"
 		}
@@ -67,8 +67,8 @@ func (c *clusterChecker) warnOfDisabled(disabled []string) {
 	}
 }
 
-// warnOfRivals warns of add-ons that conflict with a component of k3s.
-func (c *clusterChecker) warnOfRivals(disabled []string) {
+// warnOfConflictingAddons warns of add-ons that conflict with a component of k3s.
+func (c *clusterChecker) warnOfConflictingAddons(disabled []string) {
 	for _, component := range sortedKeys(c.rivals) {
 		if slices.Contains(disabled, component) {
 			continue
@@ -84,11 +84,11 @@ func (c *clusterChecker) warnOfRivals(disabled []string) {
 	}
 }
 
-// noteRivals remembers the objects of a manifest that conflict with a component of k3s.
-func (r *reader) noteRivals(m k3s.Manifest) {
+// noteConflictingAddons remembers the objects of a manifest that conflict with a component of k3s.
+func (r *reader) noteConflictingAddons(m k3s.Manifest) {
 	for _, o := range m.Objects {
 		if component := cmp.Or(rivals[o.Kind+"/"+o.Name], rivals[o.Kind]); component != "" {
-			r.rivals = over(map[string]string{component: o.Kind + " " + o.Name}, r.rivals)
+			r.rivals = mergeMaps(map[string]string{component: o.Kind + " " + o.Name}, r.rivals)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestSlipsAreWarningsWithTheLineToWrite(t *testing.T) {
+func TestMistakesAreWarningsWithTheLineToWrite(t *testing.T) {
 	const cluster = `apiVersion: homelab/v1
 name: home
 networks: {lan: {subnet: 192.0.2.0/24, gateway: 192.0.2.1}}

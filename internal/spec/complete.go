@@ -67,10 +67,10 @@ type GuestChoice struct {
 // Complete returns the Spec with the choices written in, and checks it like any other. Its lines are still those of the
 // short Spec's file.
 func (s *Spec) Complete(c *Choices) (*Spec, Faults) {
-	root := without(s.root)
+	root := withoutKeys(s.root)
 	putText(root, "vmids", c.VMIDs)
 	completeSection(root, "networks", c.Networks, func(n *yaml.Node, c NetworkChoice) *yaml.Node {
-		n = without(n, "range")
+		n = withoutKeys(n, "range")
 		putText(n, "subnet", c.Subnet)
 		putText(n, "gateway", c.Gateway)
 		putTexts(n, "dns", c.DNS)
@@ -81,14 +81,14 @@ func (s *Spec) Complete(c *Choices) (*Spec, Faults) {
 	})
 
 	completeSection(root, "hosts", c.Hosts, func(n *yaml.Node, c HostChoice) *yaml.Node {
-		n = without(n)
+		n = withoutKeys(n)
 		completeNames(n, "bridges", c.Bridges)
 		completeNames(n, "storage", c.Storages)
 		return n
 	})
 
 	completeSection(root, "images", c.Images, func(n *yaml.Node, c ImageChoice) *yaml.Node {
-		n = without(n)
+		n = withoutKeys(n)
 		putText(n, "url", c.URL)
 		putText(n, "checksums", c.Checksums)
 		putText(n, "sha256", c.SHA256)
@@ -102,7 +102,7 @@ func (s *Spec) Complete(c *Choices) (*Spec, Faults) {
 
 	var inherited *yaml.Node
 	if _, defaults := child(root, "defaults"); defaults != nil {
-		put(root, "defaults", without(defaults, "hosts"))
+		putValue(root, "defaults", withoutKeys(defaults, "hosts"))
 		_, inherited = child(defaults, "networks")
 	}
 	if _, guests := child(root, "guests"); guests != nil {
@@ -110,13 +110,13 @@ func (s *Spec) Complete(c *Choices) (*Spec, Faults) {
 		last := sharedKeys{}
 		for _, e := range entries(guests) {
 			if g, ok := c.Guests[e.key.Value]; ok {
-				all.Content = append(all.Content, e.key, g.withSlots(last.of(e.value, inherited, g)))
+				all.Content = append(all.Content, e.key, g.withSlots(last.entryWithChoices(e.value, inherited, g)))
 			}
 		}
-		put(root, "guests", all)
+		putValue(root, "guests", all)
 	}
 	if c.K3sVersion != "" {
-		putText(inner(root, "k3s"), "version", c.K3sVersion)
+		putText(ensureOwnMapping(root, "k3s"), "version", c.K3sVersion)
 	}
 
 	p := newParser(s.File, root)
@@ -149,7 +149,7 @@ func completeSection[C any](root *yaml.Node, key string, choices map[string]C, c
 		return
 	}
 
-	section := inner(root, key)
+	section := ensureOwnMapping(root, key)
 	stated := map[string]bool{}
 	for i := 0; i < len(section.Content); i += 2 {
 		name := section.Content[i].Value
@@ -168,7 +168,7 @@ func completeNames(host *yaml.Node, key string, names map[string]string) {
 	if len(names) == 0 {
 		return
 	}
-	m := inner(host, key)
+	m := ensureOwnMapping(host, key)
 	for _, name := range sortedKeys(names) {
 		putText(m, name, names[name])
 	}
@@ -181,14 +181,14 @@ type sharedKeys struct {
 	choice      GuestChoice
 }
 
-// of returns an entry with those of its choices. It reuses the last result if that is the same, so the host in it may be
+// entryWithChoices returns an entry with those of its choices. It reuses the last result if that is the same, so the host in it may be
 // another guest's. inherited are the networks in defaults, or nil.
-func (s *sharedKeys) of(entry, inherited *yaml.Node, c GuestChoice) *yaml.Node {
+func (s *sharedKeys) entryWithChoices(entry, inherited *yaml.Node, c GuestChoice) *yaml.Node {
 	if entry == s.entry && c.differsOnlyInPlace(s.choice) {
 		return s.node
 	}
 
-	n := without(entry, "hosts")
+	n := withoutKeys(entry, "hosts")
 	putText(n, "host", c.Host)
 	putText(n, "image", c.Image)
 	putText(n, "user", c.User)
@@ -200,7 +200,7 @@ func (s *sharedKeys) of(entry, inherited *yaml.Node, c GuestChoice) *yaml.Node {
 	putTexts(n, "networks", c.Networks)
 	putTexts(n, "sshKeys", c.SSHKeys)
 	if len(c.IPs) > 0 {
-		put(n, "networks", cmp.Or(below(n, "networks"), inherited))
+		putValue(n, "networks", cmp.Or(valueAtPath(n, "networks"), inherited))
 	}
 	*s = sharedKeys{entry, n, c}
 	return n
@@ -219,7 +219,7 @@ func (c GuestChoice) withSlots(entry *yaml.Node) *yaml.Node {
 	if len(c.Slots) == 0 {
 		return entry
 	}
-	return with(entry, "dataDisks", completeItems(below(entry, "dataDisks"), "slot", c.Slots))
+	return withKey(entry, "dataDisks", completeItems(valueAtPath(entry, "dataDisks"), "slot", c.Slots))
 }
 
 // placeGuests gives each guest its chosen host and addresses. No two guests of a count share those, so they get their
@@ -231,7 +231,7 @@ func placeGuests(r *reader, s *Spec, guests []guestEntry) {
 		g.Host = cmp.Or(c.Host, g.Host)
 		for i, ip := range c.IPs[:min(len(c.IPs), len(g.NICs))] {
 			if ip != "" {
-				g.NICs[i].Address = readNICAddress(r, ip, below(e.node, "networks").Content[i], index(e.path+".networks", i)+".ip", s.Networks[g.NICs[i].Network])
+				g.NICs[i].Address = readNICAddress(r, ip, valueAtPath(e.node, "networks").Content[i], indexPath(e.path+".networks", i)+".ip", s.Networks[g.NICs[i].Network])
 			}
 		}
 	}
@@ -239,10 +239,10 @@ func placeGuests(r *reader, s *Spec, guests []guestEntry) {
 
 // withPlace returns a guest's entry with its host and addresses.
 func (c GuestChoice) withPlace(entry *yaml.Node) *yaml.Node {
-	n := without(entry)
+	n := withoutKeys(entry)
 	putText(n, "host", c.Host)
 	if len(c.IPs) > 0 {
-		put(n, "networks", completeItems(below(n, "networks"), "ip", c.IPs))
+		putValue(n, "networks", completeItems(valueAtPath(n, "networks"), "ip", c.IPs))
 	}
 	return n
 }
@@ -251,26 +251,26 @@ func (c GuestChoice) withPlace(entry *yaml.Node) *yaml.Node {
 func completeItems(list *yaml.Node, key string, values []string) *yaml.Node {
 	out := listAt(list, slices.Clone(list.Content)...)
 	for i, item := range out.Content[:min(len(out.Content), len(values))] {
-		out.Content[i] = without(item)
+		out.Content[i] = withoutKeys(item)
 		if item.Kind == yaml.ScalarNode {
-			put(out.Content[i], "network", item)
+			putValue(out.Content[i], "network", item)
 		}
 		putText(out.Content[i], key, values[i])
 	}
 	return out
 }
 
-// bare returns a copy of a node without comments, anchors and merge keys.
-func bare(n *yaml.Node) *yaml.Node {
+// bareCopy returns a copy of a node without comments, anchors and merge keys.
+func bareCopy(n *yaml.Node) *yaml.Node {
 	out := &yaml.Node{Kind: n.Kind, Tag: n.Tag, Value: n.Value, Style: n.Style}
 	if n.Kind == yaml.MappingNode {
-		n = without(n)
+		n = withoutKeys(n)
 	}
 	if n.Kind == yaml.ScalarNode && n.Style == 0 && wholeNumber.MatchString(n.Value) {
 		out.Tag = "" // a number that was chosen needs no quotes
 	}
 	for _, item := range n.Content {
-		out.Content = append(out.Content, bare(item))
+		out.Content = append(out.Content, bareCopy(item))
 	}
 	return out
 }

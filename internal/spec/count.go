@@ -27,12 +27,12 @@ func Numbered(name string) (entry string, number int, ok bool) {
 	return name[:i], number, true
 }
 
-func numbered(entry string, number int) string { return entry + "-" + strconv.Itoa(number) }
+func numberedName(entry string, number int) string { return entry + "-" + strconv.Itoa(number) }
 
 // Pool returns the guests of the entry with that name, if it has a count. s may be nil.
 func (s *Spec) Pool(name string) (guests []string) {
 	for i := range s.counts()[name] {
-		guests = append(guests, numbered(name, i+1))
+		guests = append(guests, numberedName(name, i+1))
 	}
 	return guests
 }
@@ -46,7 +46,7 @@ func (s *Spec) PoolOf(guest string) string {
 }
 
 // EntriesWithout returns the entries that can replace a guest's pool, so that only that guest leaves the Spec. It returns nil
-// if a lower count does that. The value of cloudInit is left out, because it may hold secrets.
+// if a lower count does that. The value of inlineCloudInit is left out, because it may hold secrets.
 func (s *Spec) EntriesWithout(guest string) ([]byte, error) {
 	pool := s.Pool(s.PoolOf(guest))
 	if len(pool) == 0 || pool[len(pool)-1] == guest {
@@ -56,12 +56,12 @@ func (s *Spec) EntriesWithout(guest string) ([]byte, error) {
 	guests := mappingAt(s.root)
 	for _, name := range slices.DeleteFunc(pool, func(name string) bool { return name == guest }) {
 		entry := s.Written("guests", name)
-		if below(entry, "cloudInit") != nil {
+		if valueAtPath(entry, "cloudInit") != nil {
 			putText(entry, "cloudInit", "COPY IT FROM THE POOL")
 		}
-		put(guests, name, entry)
+		putValue(guests, name, entry)
 	}
-	return yamlnode.Encode(with(mappingAt(guests), "guests", guests), 2)
+	return yamlnode.Encode(withKey(mappingAt(guests), "guests", guests), 2)
 }
 
 // countExpander replaces the entries of the guests section that have a count with their guests.
@@ -81,7 +81,7 @@ func (x countExpander) expand(guests *yaml.Node) *yaml.Node {
 	total := 0
 	for _, e := range all {
 		if _, n := child(e.value, "count"); n != nil {
-			x.counts[e.key.Value], _ = x.mapping(e.value, join("guests", e.key.Value)).integer("count")
+			x.counts[e.key.Value], _ = x.readMapping(e.value, joinPath("guests", e.key.Value)).readInt("count")
 			total += x.counts[e.key.Value]
 		}
 	}
@@ -89,9 +89,9 @@ func (x countExpander) expand(guests *yaml.Node) *yaml.Node {
 		return guests
 	}
 
-	x.mapping(guests, "guests") // reports names that are there twice
+	x.readMapping(guests, "guests") // reports names that are there twice
 	if total > 2*maxCount {
-		x.fault(guests, "guests", "the counts add up to %d guests, more than the limit of %d", total, 2*maxCount)
+		x.addFault(guests, "guests", "the counts add up to %d guests, more than the limit of %d", total, 2*maxCount)
 		return mappingAt(guests)
 	}
 
@@ -120,9 +120,9 @@ func (x countExpander) overrides(all []entry) map[string]entry {
 
 		found[name] = e
 		if _, own := x.counts[name]; own {
-			x.fault(e.key, join("guests", name), "belongs to the node pool %s, so it cannot have its own count; rename it", of)
+			x.addFault(e.key, joinPath("guests", name), "belongs to the node pool %s, so it cannot have its own count; rename it", of)
 		} else if number > count {
-			x.fault(e.key, join("guests", name), "%s has count %d, so this guest does not exist; remove this entry, or increase the count", of, count)
+			x.addFault(e.key, joinPath("guests", name), "%s has count %d, so this guest does not exist; remove this entry, or increase the count", of, count)
 		}
 	}
 	return found
@@ -131,16 +131,16 @@ func (x countExpander) overrides(all []entry) map[string]entry {
 // addMembers appends the guests of a count to a guests section.
 func (x countExpander) addMembers(guests *yaml.Node, e entry, overrides map[string]entry) {
 	name := e.key.Value
-	path := join("guests", e.key.Value)
+	path := joinPath("guests", e.key.Value)
 	count := x.counts[name]
 	if !checkName(x.reader, e.key, path, name) {
 		return
 	}
-	if count > 1 && !x.sharable(e.value, path) {
+	if count > 1 && !x.isSharable(e.value, path) {
 		return
 	}
 
-	shared := without(e.value, "count")
+	shared := withoutKeys(e.value, "count")
 	_, was := child(shared, "was")
 	renamed := was != nil && isValue(was)
 	if renamed {
@@ -148,38 +148,38 @@ func (x countExpander) addMembers(guests *yaml.Node, e entry, overrides map[stri
 	}
 
 	for number := 1; number <= count; number++ {
-		key := scalarAt(e.key, numbered(name, number))
+		key := scalarAt(e.key, numberedName(name, number))
 		value := shared
 		if renamed {
-			value = with(shared, "was", scalarAt(was, numbered(was.Value, number)))
+			value = withKey(shared, "was", scalarAt(was, numberedName(was.Value, number)))
 		}
 		if o, ok := overrides[key.Value]; ok {
 			key = o.key
-			value = overridden(value, o.value)
+			value = withOverrides(value, o.value)
 		}
 		guests.Content = append(guests.Content, key, value)
 	}
 }
 
-// sharable reports whether an entry has only keys that several guests can share.
-func (x countExpander) sharable(n *yaml.Node, path string) bool {
+// isSharable reports whether an entry has only keys that several guests can share.
+func (x countExpander) isSharable(n *yaml.Node, path string) bool {
 	paths := []string{"vmid", "k3s.name"}
 	before := len(x.faults)
 	if _, nics := child(n, "networks"); nics != nil {
 		for i := range nics.Content {
-			paths = append(paths, index("networks", i)+".ip", index("networks", i)+".mac")
+			paths = append(paths, indexPath("networks", i)+".ip", indexPath("networks", i)+".mac")
 		}
 	}
 	for _, key := range paths {
-		if value := below(n, key); value != nil && !strings.EqualFold(value.Value, "dhcp") {
-			x.fault(value, join(path, key), "applies to a single guest; move it under %s-1", path)
+		if value := valueAtPath(n, key); value != nil && !strings.EqualFold(value.Value, "dhcp") {
+			x.addFault(value, joinPath(path, key), "applies to a single guest; move it under %s-1", path)
 		}
 	}
 	return len(x.faults) == before
 }
 
-// overridden returns base with the keys of top. Mappings are merged, and everything else is replaced.
-func overridden(base, top *yaml.Node) *yaml.Node {
+// withOverrides returns base with the keys of top. Mappings are merged, and everything else is replaced.
+func withOverrides(base, top *yaml.Node) *yaml.Node {
 	if isNull(top) {
 		return base
 	}
@@ -187,12 +187,12 @@ func overridden(base, top *yaml.Node) *yaml.Node {
 		return top
 	}
 	if slices.ContainsFunc(entries(top), func(e entry) bool { return e.key.Value == "host" || e.key.Value == "hosts" }) {
-		base = without(base, "host", "hosts")
+		base = withoutKeys(base, "host", "hosts")
 	}
-	return without(merged(base, top), "count") // overrides reports it
+	return withoutKeys(mergeNodes(base, top), "count") // overrides reports it
 }
 
-func merged(base, top *yaml.Node) *yaml.Node {
+func mergeNodes(base, top *yaml.Node) *yaml.Node {
 	if base == nil || base.Kind != yaml.MappingNode || top.Kind != yaml.MappingNode {
 		return top
 	}
@@ -204,7 +204,7 @@ func merged(base, top *yaml.Node) *yaml.Node {
 	}
 	for _, e := range entries(top) {
 		_, below := child(base, e.key.Value)
-		out.Content = append(out.Content, e.key, merged(below, e.value))
+		out.Content = append(out.Content, e.key, mergeNodes(below, e.value))
 	}
 	return out
 }

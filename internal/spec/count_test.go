@@ -45,7 +45,7 @@ func completeCounted(t *testing.T, change func(map[string]GuestChoice)) (*Spec, 
 	return short.Complete(&Choices{Guests: guests, Images: map[string]ImageChoice{"debian-13": {URL: "https://example.org/d.qcow2", Checksums: "https://example.org/SUMS"}}})
 }
 
-func TestTheMembersOfACountAreAsIfEachWereWrittenOut(t *testing.T) {
+func TestCountEqualsGuestsWrittenOut(t *testing.T) {
 	counted, faults := completeCounted(t, func(map[string]GuestChoice) {})
 	if err := faults.Err(); err != nil {
 		t.Fatal(err)
@@ -74,7 +74,7 @@ func TestAResolvedPoolStillPassesChangesToItsMembers(t *testing.T) {
 	expect.Equal(t, "host of worker-2", mustParse(t, text).Guests["worker-2"].Host, "pve2")
 }
 
-func TestAFaultOfOneMemberIsNotCopiedOrLost(t *testing.T) {
+func TestFaultOfOneCountedGuestIsNotCopiedOrLost(t *testing.T) {
 	_, faults := completeCounted(t, func(guests map[string]GuestChoice) {
 		guests["worker-2"].IPs[0] = "192.0.2.1/24"
 		guests["worker-4"].Slots[0] = "scsi0"

@@ -17,49 +17,49 @@ var slotPattern = regexp.MustCompile(`^scsi([1-9]\d?)$`)
 // lastSlot is the last data disk slot, because qm has no slot above scsi30.
 const lastSlot = 30
 
-func (r *guestReader) dataDisks(m *mapping, g *Guest, userData *cloudinit.Config) {
+func (r *guestReader) readDataDisks(m *mapping, g *Guest, userData *cloudinit.Config) {
 	n := m.value("dataDisks")
 	if n == nil {
 		return
 	}
 
 	seen := map[string]bool{}
-	for i, item := range r.list(n, m.at("dataDisks")) {
-		at := index(m.at("dataDisks"), i)
-		d := r.mapping(item, at)
+	for i, item := range r.readList(n, m.pathOf("dataDisks")) {
+		at := indexPath(m.pathOf("dataDisks"), i)
+		d := r.readMapping(item, at)
 		if item.Kind != yaml.MappingNode {
 			continue
 		}
 
 		disk := DataDisk{Storage: "disks"}
-		if v, ok := d.text("slot"); ok {
+		if v, ok := d.readText("slot"); ok {
 			number := 0
 			if found := slotPattern.FindStringSubmatch(v); found != nil {
 				number, _ = strconv.Atoi(found[1])
 			}
 			switch slot := d.by["slot"].value; {
 			case v == "scsi0":
-				r.fault(slot, d.at("slot"), "scsi0 is the system disk")
+				r.addFault(slot, d.pathOf("slot"), "scsi0 is the system disk")
 			case number < 1 || number > lastSlot:
-				r.fault(slot, d.at("slot"), "%s is not a slot (scsi1 to scsi%d)", show(v), lastSlot)
+				r.addFault(slot, d.pathOf("slot"), "%s is not a slot (scsi1 to scsi%d)", showValue(v), lastSlot)
 			case seen[v]:
-				r.fault(slot, d.at("slot"), "%s is listed twice", v)
+				r.addFault(slot, d.pathOf("slot"), "%s is listed twice", v)
 			}
 			seen[v] = true
 			disk.Slot = v
 		}
 
 		d.setText("storage", &disk.Storage)
-		disk.Size, _ = d.size("size", parseDiskSize, MiB)
-		disk.Options = readOptions(d, diskOptions).stated()
-		disk.Backup, _ = word[Backup](d, "backup")
+		disk.Size, _ = d.readSize("size", parseDiskSize, MiB)
+		disk.Options = readOptions(d, diskOptions).withValues()
+		disk.Backup, _ = readEnum[Backup](d, "backup")
 		disk.Mount = readMount(d, disk, g, userData)
 
 		if !d.has("slot") && !r.mayLeaveOpen() {
-			d.missing(item, "slot", "")
+			d.reportMissing(item, "slot", "")
 		}
 		if !d.has("size") {
-			d.missing(item, "size", "")
+			d.reportMissing(item, "size", "")
 		}
 		d.reportUnknownKeys()
 		g.DataDisks = append(g.DataDisks, disk)
@@ -72,15 +72,15 @@ var (
 )
 
 func readMember(r *reader, n *yaml.Node, path string) *Member {
-	m := r.mapping(n, path)
+	m := r.readMapping(n, path)
 	member := &Member{}
-	if v, ok := word[Role](m, "role"); ok {
+	if v, ok := readEnum[Role](m, "role"); ok {
 		member.Role = v
 	} else if !m.has("role") {
-		m.missing(n, "role", " (server or agent)")
+		m.reportMissing(n, "role", " (server or agent)")
 	}
 	if n := m.value("name"); n != nil {
-		if s, ok := r.text(n, m.at("name")); ok && (isNodeName(s) || checkName(r, n, m.at("name"), s)) {
+		if s, ok := r.readText(n, m.pathOf("name")); ok && (isNodeName(s) || checkName(r, n, m.pathOf("name"), s)) {
 			member.Name = s
 		}
 	}
@@ -94,19 +94,19 @@ func readMember(r *reader, n *yaml.Node, path string) *Member {
 func readNodeSettings(m *mapping, one bool) NodeSettings {
 	var s NodeSettings
 	if n := m.value("labels"); n != nil {
-		labels := m.r.mapping(n, m.at("labels"))
+		labels := m.r.readMapping(n, m.pathOf("labels"))
 		s.Labels = map[string]string{}
 		for _, key := range labels.order {
 			e := labels.by[key]
-			if reason := badLabelKey(key); reason != "" {
-				m.r.fault(e.key, labels.at(key), "%s", reason)
+			if reason := whyBadLabelKey(key); reason != "" {
+				m.r.addFault(e.key, labels.pathOf(key), "%s", reason)
 			}
 			var value string
 			if !isNull(e.value) {
-				value, _ = m.r.scalar(e.value, labels.at(key))
+				value, _ = m.r.readScalar(e.value, labels.pathOf(key))
 			}
 			if !isLabelValue(value) {
-				m.r.fault(e.value, labels.at(key), "%s is not a valid label value", show(value))
+				m.r.addFault(e.value, labels.pathOf(key), "%s is not a valid label value", showValue(value))
 			}
 			s.Labels[key] = value
 		}
@@ -117,7 +117,7 @@ func readNodeSettings(m *mapping, one bool) NodeSettings {
 	}
 	if n := m.value("config"); n != nil {
 		s.Config = map[string]any{}
-		readK3sConfig(m.r, n, m.at("config"), s.Config, one)
+		readK3sConfig(m.r, n, m.pathOf("config"), s.Config, one)
 	}
 	return s
 }
@@ -127,19 +127,19 @@ var taintEffects = []string{"NoSchedule", "PreferNoSchedule", "NoExecute"}
 // readTaints reads a list of key=value:effect or key:effect. Kubernetes reserves no keys of taints.
 func readTaints(m *mapping) []string {
 	var all []string
-	texts, items := m.texts("taints")
+	texts, items := m.readTexts("taints")
 	for i, text := range texts {
 		item := items[i]
-		path := m.at("taints")
+		path := m.pathOf("taints")
 		rest, effect, _ := strings.Cut(text, ":")
 		key, value, _ := strings.Cut(rest, "=")
 		effect = wordOf(effect, taintEffects)
 
 		switch {
 		case !isLabelKey(key) || !isLabelValue(value):
-			m.r.fault(item, path, "%s is not a taint (e.g. gpu=yes:NoSchedule)", show(text))
+			m.r.addFault(item, path, "%s is not a taint (e.g. gpu=yes:NoSchedule)", showValue(text))
 		case effect == "":
-			m.r.fault(item, path, "%s does not end with its effect: NoSchedule, PreferNoSchedule or NoExecute", show(text))
+			m.r.addFault(item, path, "%s does not end with its effect: NoSchedule, PreferNoSchedule or NoExecute", showValue(text))
 		default:
 			all = append(all, rest+":"+effect)
 		}
@@ -149,9 +149,9 @@ func readTaints(m *mapping) []string {
 	return slices.Compact(all)
 }
 
-// badLabelKey returns the reason why a Node cannot have the label, or "". Labels that a kubelet may
+// whyBadLabelKey returns the reason why a Node cannot have the label, or "". Labels that a kubelet may
 // not set on itself are allowed, because they are set through the API.
-func badLabelKey(key string) string {
+func whyBadLabelKey(key string) string {
 	if !isLabelKey(key) {
 		return "is not a valid label key (e.g. gpu or example.org/gpu)"
 	}

@@ -21,8 +21,8 @@ const nodeBytes = 4
 // maxEntries bounds the memory of the YAML parser, which takes 2 GiB for MaxBytes of [a,a,…].
 const maxEntries = 1_000_000
 
-// roughEntries counts lines and commas without parsing. It skips double quotes, which hold the inlined files.
-func roughEntries(data []byte) (n int) {
+// estimateEntries counts lines and commas without parsing. It skips double quotes, which hold the inlined files.
+func estimateEntries(data []byte) (n int) {
 	quoted := false
 	for i := 0; i < len(data); i++ {
 		switch c := data[i]; {
@@ -40,18 +40,18 @@ func roughEntries(data []byte) (n int) {
 	return n
 }
 
-// tooLarge returns the fault of a Spec past MaxBytes. when says how its size was counted.
-func tooLarge(name, when string) Faults {
+// tooLargeFault returns the fault of a Spec past MaxBytes. when says how its size was counted.
+func tooLargeFault(name, when string) Faults {
 	return Faults{{File: name, Message: fmt.Sprintf("is larger than the limit of %d MiB%s", MaxBytes/MiB, when)}}
 }
 
-// document parses data as one YAML mapping, resolves its aliases and respells it. root is nil only
+// parseDocument parses data as one YAML mapping, resolves its aliases and respells it. root is nil only
 // if there are faults.
-func document(name string, data []byte) (root *yaml.Node, dropped []yamlsyntax.DroppedTag, faults Faults) {
+func parseDocument(name string, data []byte) (root *yaml.Node, dropped []yamlsyntax.DroppedTag, faults Faults) {
 	if len(data) > MaxBytes {
-		return nil, nil, tooLarge(name, "")
+		return nil, nil, tooLargeFault(name, "")
 	}
-	if roughEntries(data) > maxEntries {
+	if estimateEntries(data) > maxEntries {
 		return nil, nil, Faults{{File: name, Message: fmt.Sprintf("has more than %d lines and entries of lists", maxEntries)}}
 	}
 
@@ -69,26 +69,26 @@ func document(name string, data []byte) (root *yaml.Node, dropped []yamlsyntax.D
 	r := resolver{file: name, size: map[*yaml.Node]int{}}
 	size := r.resolve(root)
 	if size > MaxBytes && len(r.faults) == 0 {
-		return nil, nil, tooLarge(name, " once its aliases are expanded")
+		return nil, nil, tooLargeFault(name, " once its aliases are expanded")
 	}
 	if len(r.faults) > 0 {
 		return nil, nil, r.faults
 	}
 	if root.Kind != yaml.MappingNode {
 		return nil, nil, Faults{{File: name, Line: root.Line, Column: root.Column,
-			Message: fmt.Sprintf("%s is not a Spec: it must begin with apiVersion: %s", kind(root), APIVersion)}}
+			Message: fmt.Sprintf("%s is not a Spec: it must begin with apiVersion: %s", describeKind(root), APIVersion)}}
 	}
 
 	dropped = droppedTags(data, root)
 	root = respellKeys(root, "")
-	if int64(size)+r.inherited(root) > MaxBytes {
-		return nil, nil, tooLarge(name, " once defaults and the k3s settings are applied to each guest")
+	if int64(size)+r.inheritedBytes(root) > MaxBytes {
+		return nil, nil, tooLargeFault(name, " once defaults and the k3s settings are applied to each guest")
 	}
 	return root, dropped, nil
 }
 
-// inherited returns the bytes of the copies that guests get of what the Spec states once.
-func (r *resolver) inherited(root *yaml.Node) int64 {
+// inheritedBytes returns the bytes of the copies that guests get of what the Spec states once.
+func (r *resolver) inheritedBytes(root *yaml.Node) int64 {
 	_, guests := child(root, "guests")
 	if guests == nil || guests.Kind != yaml.MappingNode {
 		return 0
@@ -142,8 +142,8 @@ func (r *resolver) resolve(n *yaml.Node) int {
 	return total
 }
 
-// kind describes a node for an error message.
-func kind(n *yaml.Node) string {
+// describeKind describes a node for an error message.
+func describeKind(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.MappingNode:
 		return "a mapping"
@@ -153,7 +153,7 @@ func kind(n *yaml.Node) string {
 		if n.Tag == "!!null" {
 			return "nothing"
 		}
-		return show(n.Value)
+		return showValue(n.Value)
 	}
 	return "something else"
 }
@@ -203,8 +203,8 @@ func locate(n *yaml.Node, segments []string) (line, column int, found bool) {
 	return line, column, true
 }
 
-// below returns the value at a path such as networks[0].ip, or nil. n may be nil.
-func below(n *yaml.Node, path string) *yaml.Node {
+// valueAtPath returns the value at a path such as networks[0].ip, or nil. n may be nil.
+func valueAtPath(n *yaml.Node, path string) *yaml.Node {
 	for segment := range strings.FieldsFuncSeq(path, isPathSeparator) {
 		if n != nil {
 			_, n = child(n, segment)

@@ -30,12 +30,12 @@ var (
 	yesNo     = Form{Types: []string{"boolean", "string", "integer"}, Pattern: anySpelling(slices.Concat(trueWords, falseWords)...)}
 	anyKeys   = Form{Is: "mapping", Types: []string{"object"}}
 	vmidRange = Form{Is: "VMID or range", Types: []string{"string", "integer"}, Pattern: `^\d[-–., \d]*$`, Example: "200-299"}
-	ipAddress = text("address", "192.0.2.1", regexp.MustCompile(`^[0-9a-fA-F.:, ;]+$`))
-	anyURL    = text("https, http or file address", "https://example.org/noble.img", regexp.MustCompile(`^(/|[A-Za-z]+:/)`))
-	source    = text("address, or path on the hosts", "/srv/k3s", regexp.MustCompile(`^(/|[A-Za-z]+:/)`))
-	archive   = text("`release`, address, or path on the hosts", "release", regexp.MustCompile(`^(/|[A-Za-z]+:/|release$)`))
-	httpsURL  = text("https address", "https://example.org/k3s/releases", regexp.MustCompile(`^https://`))
-	taint     = orKeys(text("taint", "gpu=yes:NoSchedule", regexp.MustCompile(":"+anySpelling(taintEffects...)[1:])))
+	ipAddress = textForm("address", "192.0.2.1", regexp.MustCompile(`^[0-9a-fA-F.:, ;]+$`))
+	anyURL    = textForm("https, http or file address", "https://example.org/noble.img", regexp.MustCompile(`^(/|[A-Za-z]+:/)`))
+	source    = textForm("address, or path on the hosts", "/srv/k3s", regexp.MustCompile(`^(/|[A-Za-z]+:/)`))
+	archive   = textForm("`release`, address, or path on the hosts", "release", regexp.MustCompile(`^(/|[A-Za-z]+:/|release$)`))
+	httpsURL  = textForm("https address", "https://example.org/k3s/releases", regexp.MustCompile(`^https://`))
+	taint     = orKeys(textForm("taint", "gpu=yes:NoSchedule", regexp.MustCompile(":"+anySpelling(taintEffects...)[1:])))
 	nodeLabel = Form{Is: "text", Types: []string{"string", "number", "boolean", "null"}, Example: "ssd"}
 	setting   = Form{Is: "setting", Types: []string{"string", "number", "boolean", "array"}, Example: "disable: [servicelb]"}
 )
@@ -50,8 +50,8 @@ var (
 	versionForm = regexp.MustCompile(`^(v?\d+\.\d+(\.\d+(-[0-9A-Za-z.]+)?[-+]k3s\d+)?|stable|latest)$`)
 )
 
-// text returns the form of a string. It allows numbers, which the parser reads as they are written.
-func text(is, example string, pattern *regexp.Regexp) Form {
+// textForm returns the form of a string. It allows numbers, which the parser reads as they are written.
+func textForm(is, example string, pattern *regexp.Regexp) Form {
 	f := Form{Is: is, Types: []string{"string", "number"}, Example: example}
 	if pattern != nil {
 		f.Pattern = pattern.String()
@@ -59,12 +59,12 @@ func text(is, example string, pattern *regexp.Regexp) Form {
 	return f
 }
 
-func size(example string) Form { return text("size", example, sizePattern) }
+func sizeForm(example string) Form { return textForm("size", example, sizePattern) }
 
-func period(example string) Form { return text("time", example, periodForm) }
+func durationForm(example string) Form { return textForm("time", example, periodForm) }
 
-func digest(digits int) Form {
-	return text(fmt.Sprintf("%d hexadecimal digits", digits), "", regexp.MustCompile(fmt.Sprintf(`^(sha\d+:)?[0-9a-fA-F]{%d}$`, digits)))
+func digestForm(digits int) Form {
+	return textForm(fmt.Sprintf("%d hexadecimal digits", digits), "", regexp.MustCompile(fmt.Sprintf(`^(sha\d+:)?[0-9a-fA-F]{%d}$`, digits)))
 }
 
 func oneOf[T ~string](words ...T) Form {
@@ -75,7 +75,7 @@ func oneOf[T ~string](words ...T) Form {
 	return f
 }
 
-func number(least, most int) Form {
+func numberForm(least, most int) Form {
 	return Form{Types: []string{"integer", "string"}, Pattern: wholeNumber.String(), Least: least, Most: most}
 }
 

@@ -97,7 +97,7 @@ func FuzzParse(f *testing.F) {
 
 // Real Specs with pieces dropped, doubled, swapped for values of other kinds
 // and cut short.
-func TestNoTextMakesParsePanic(t *testing.T) {
+func TestParseNeverPanics(t *testing.T) {
 	texts := seeds(t)
 	odd := []string{"null", "~", "true", "[]", "{}", "[[]]", "{a: b}", "-1", "1e400", "99999999999999999999", "0x1F", "!!binary aGk=", "!!int x",
 		"&a [*a]", "*b", "<<", "? [a]: b", "|\n", "'", "\"\\x00\"", "\t", "2026-01-01", "é", "\xff", "---", ".inf", "y", "0o17", "!!map []"}
@@ -125,8 +125,8 @@ func TestNoTextMakesParsePanic(t *testing.T) {
 	})
 }
 
-// above is the line that a line with that indentation belongs to.
-func above(before []string, indent int) string {
+// parentLine is the line that a line with that indentation belongs to.
+func parentLine(before []string, indent int) string {
 	for _, line := range slices.Backward(before) {
 		if len(line)-len(strings.TrimLeft(line, " ")) < indent {
 			return line
@@ -145,7 +145,7 @@ func TestNoPasswordIsShown(t *testing.T) {
 		for i, line := range lines {
 			key, _, ok := strings.Cut(line, ": ")
 			indent := line[:len(line)-len(strings.TrimLeft(line, " "))]
-			place := above(lines[:i], len(indent)) + key // what stood there does not matter
+			place := parentLine(lines[:i], len(indent)) + key // what stood there does not matter
 			if !ok || tried[place] {
 				continue
 			}

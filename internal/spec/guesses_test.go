@@ -6,7 +6,7 @@ import (
 )
 
 // Each guess and each correction is a part of a Spec, which is completed with the sections that it lacks.
-func TestAFirstGuessGetsAHintThatGivesAValidSpec(t *testing.T) {
+func TestHintForFirstGuessGivesValidSpec(t *testing.T) {
 	const (
 		vip      = "k3s: {endpoint: {vip: 192.0.2.5}}"
 		bridge   = "hosts: {pve1: {bridges: {lan: vmbr1}}}"

@@ -28,10 +28,10 @@ type Guest struct {
 	CDROM    string // key of Spec.Images, of type iso; "" for an empty drive
 	User     string
 	SSHKeys  []string // public keys in authorized_keys form
-	KeyFiles []string // sshKeys files that are not inlined yet: see InlineFiles
+	KeyFiles []string // readSSHKeys files that are not inlined yet: see InlineFiles
 
 	CloudInit     string // YAML to add to the user-data, with defaults merged in
-	CloudInitFile string // a cloudInit file that is not inlined yet: see InlineFiles
+	CloudInitFile string // a inlineCloudInit file that is not inlined yet: see InlineFiles
 	// CloudInitDigest stands for CloudInit in the guest's record.
 	CloudInitDigest string `json:"-"`
 	// Packages is the part of CloudInit that a running guest can get.

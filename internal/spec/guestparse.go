@@ -33,15 +33,17 @@ func (e guestEntry) origin(key string) guestEntry {
 }
 
 // has reports whether the guest or defaults have a key, valid or not.
-func (e guestEntry) has(key string) bool { return e.guest.Own[key] || below(e.defaults, key) != nil }
+func (e guestEntry) has(key string) bool {
+	return e.guest.Own[key] || valueAtPath(e.defaults, key) != nil
+}
 
 func (e guestEntry) isMember() bool { return e.guest.K3s != nil }
 
-// at returns the YAML node of the first of keys that the guest sets itself, or else the node of the
+// nodeAt returns the YAML node of the first of keys that the guest sets itself, or else the node of the
 // guest's name.
-func (e guestEntry) at(keys ...string) *yaml.Node {
+func (e guestEntry) nodeAt(keys ...string) *yaml.Node {
 	for _, key := range keys {
-		if n := below(e.node, key); n != nil {
+		if n := valueAtPath(e.node, key); n != nil {
 			return n
 		}
 	}
@@ -52,14 +54,14 @@ func (e guestEntry) at(keys ...string) *yaml.Node {
 type guestReader struct {
 	*reader
 	*draft
-	fitted map[userData]*Guest // the first guest with each cloudInit and login user
+	fitted map[userData]*Guest // the first guest with each inlineCloudInit and login user
 }
 
 // ownOnly lists the keys that are not allowed in defaults.
 var ownOnly = []string{"host", "count", "vmid", "dataDisks", "pci", "usb", "k3s", "was"}
 
-// defaults reads the defaults section, which every guest inherits.
-func (r *guestReader) defaults(top *mapping) guestEntry {
+// readDefaults reads the defaults section, which every guest inherits.
+func (r *guestReader) readDefaults(top *mapping) guestEntry {
 	base := guestEntry{path: "defaults", guest: &Guest{
 		User: "ubuntu", Clone: CloneAuto, Firmware: FirmwareSeaBIOS, State: StateRunning, OnUnhealthy: PolicyRecreate, Backup: true, Keep: DefaultKeep,
 		Timeouts: Timeouts{Boot: 5 * time.Minute, CloudInit: 10 * time.Minute, Join: 10 * time.Minute,
@@ -71,13 +73,13 @@ func (r *guestReader) defaults(top *mapping) guestEntry {
 		return base
 	}
 
-	m := r.mapping(n, "defaults")
+	m := r.readMapping(n, "defaults")
 	for _, key := range ownOnly {
 		if m.has(key) {
-			r.fault(m.by[key].key, m.at(key), "belongs under a guest, not under defaults")
+			r.addFault(m.by[key].key, m.pathOf(key), "belongs under a guest, not under defaults")
 		}
 	}
-	r.shared(m, &base)
+	r.readSharedKeys(m, &base)
 	m.reportUnknownKeys()
 	base.node = n
 	return base
@@ -103,7 +105,7 @@ func (e guestEntry) inheritedBy(other entry, path string) guestEntry {
 func (r *guestReader) readGuest(e entry, path string, base guestEntry) guestEntry {
 	one := base.inheritedBy(e, path)
 	g := one.guest
-	m := r.mapping(e.value, path)
+	m := r.readMapping(e.value, path)
 	one.defaults = base.node
 	g.Own = make(map[string]bool, len(m.order))
 	m.known = append(m.known, "count") // countExpander has read it, but it may be misspelt
@@ -114,12 +116,12 @@ func (r *guestReader) readGuest(e entry, path string, base guestEntry) guestEntr
 	m.setText("host", &g.Host)
 	m.setText("was", &g.Was)
 	m.setInteger("vmid", &g.VMID)
-	r.shared(m, &one)
-	r.dataDisks(m, g, one.cloudInit.config)
+	r.readSharedKeys(m, &one)
+	r.readDataDisks(m, g, one.cloudInit.config)
 	g.PCI = readDevices(m, pciBus)
 	g.USB = readDevices(m, usbBus)
 	if n := m.value("k3s"); n != nil {
-		g.K3s = readMember(r.reader, n, m.at("k3s"))
+		g.K3s = readMember(r.reader, n, m.pathOf("k3s"))
 	}
 
 	r.noteOpenGuest(one)
@@ -135,7 +137,7 @@ func (r *guestReader) readGuest(e entry, path string, base guestEntry) guestEntr
 
 	for _, need := range []string{"host", "image", "sshKeys", "networks", "cpus", "memory", "disk"} {
 		if !one.has(need) && !r.mayLeaveOpen() && need != "sshKeys" { // the agent's key is enough for hlctl exec
-			m.missing(e.key, need, "")
+			m.reportMissing(e.key, need, "")
 		}
 	}
 	return one
@@ -147,33 +149,33 @@ var (
 	tagPattern  = regexp.MustCompile(`^[a-z0-9_][a-z0-9_+.-]*$`)
 )
 
-// shared reads the keys that both a guest and defaults can have. They override the entry's current
+// readSharedKeys reads the keys that both a guest and defaults can have. They override the entry's current
 // values.
-func (r *guestReader) shared(m *mapping, e *guestEntry) {
+func (r *guestReader) readSharedKeys(m *mapping, e *guestEntry) {
 	g := e.guest
 	r.narrowHosts(m, e)
 	m.setText("image", &g.Image)
 	m.setText("cdrom", &g.CDROM)
 	if n := m.by["clone"].value; m.has("clone") && templateHint(n.Value) != "" {
-		r.fault(n, m.at("clone"), "sets the clone mode, not the source%s", templateHint(n.Value))
-	} else if v, ok := word[Clone](m, "clone"); ok {
+		r.addFault(n, m.pathOf("clone"), "sets the clone mode, not the source%s", templateHint(n.Value))
+	} else if v, ok := readEnum[Clone](m, "clone"); ok {
 		g.Clone = v
 	}
 
-	if v, ok := m.text("user"); ok {
+	if v, ok := m.readText("user"); ok {
 		switch {
 		case v == "root":
-			m.fault("user", "root cannot log in on cloud images; choose another user, who will have sudo access")
+			m.addFault("user", "root cannot log in on cloud images; choose another user, who will have sudo access")
 		case !userPattern.MatchString(v):
-			m.fault("user", "%s is not a user name", show(v))
+			m.addFault("user", "%s is not a user name", showValue(v))
 		}
 		g.User = v
 	}
-	r.sshKeys(m, g)
+	r.readSSHKeys(m, g)
 	readCloudInit(m, e)
 
 	if n := m.value("networks"); n != nil {
-		r.nics(n, m.at("networks"), g, m.path == "defaults")
+		r.readNICs(n, m.pathOf("networks"), g, m.path == "defaults")
 	}
 	m.setInteger("cpus", &g.CPUs)
 	setParsed(m, "memory", &g.Memory, parseMemory)
@@ -181,9 +183,9 @@ func (r *guestReader) shared(m *mapping, e *guestEntry) {
 
 	setWord(m, "firmware", &g.Firmware)
 	readMachine(m, g)
-	if v, ok := m.text("hookscript"); ok {
+	if v, ok := m.readText("hookscript"); ok {
 		if !hookPattern.MatchString(v) {
-			m.fault("hookscript", "%s is not a snippet (e.g. local:snippets/NAME)", show(v))
+			m.addFault("hookscript", "%s is not a snippet (e.g. local:snippets/NAME)", showValue(v))
 		}
 		g.HookScript = v
 	}
@@ -194,7 +196,7 @@ func (r *guestReader) shared(m *mapping, e *guestEntry) {
 	}
 	options := readOptions(m, vmOptions)
 	if options != nil {
-		g.Options = over(g.Options, options).stated()
+		g.Options = mergeMaps(g.Options, options).withValues()
 	}
 	readPool(m, g, options)
 	if m.has("verify") {
@@ -202,7 +204,7 @@ func (r *guestReader) shared(m *mapping, e *guestEntry) {
 	}
 
 	m.setBoolean("onboot", &g.OnBoot)
-	if v, ok := word[Backup](m, "backup"); ok {
+	if v, ok := readEnum[Backup](m, "backup"); ok {
 		g.Backup = v == BackupInclude
 	}
 	setWord(m, "state", &g.State)
@@ -210,14 +212,14 @@ func (r *guestReader) shared(m *mapping, e *guestEntry) {
 	setParsed(m, "keep", &g.Keep, parseDaysOrDuration)
 
 	if n := m.value("timeouts"); n != nil {
-		t := r.mapping(n, m.at("timeouts"))
-		t.wait("boot", &g.Timeouts.Boot, false)
-		t.wait("cloudInit", &g.Timeouts.CloudInit, false)
-		t.wait("join", &g.Timeouts.Join, false)
-		t.wait("unwellAfter", &g.Timeouts.UnwellAfter, false)
-		t.wait("soak", &g.Timeouts.Soak, true)
-		t.wait("drain", &g.Timeouts.Drain, false)
-		t.wait("verify", &g.Timeouts.Verify, true)
+		t := r.readMapping(n, m.pathOf("timeouts"))
+		t.readDuration("boot", &g.Timeouts.Boot, false)
+		t.readDuration("cloudInit", &g.Timeouts.CloudInit, false)
+		t.readDuration("join", &g.Timeouts.Join, false)
+		t.readDuration("unwellAfter", &g.Timeouts.UnwellAfter, false)
+		t.readDuration("soak", &g.Timeouts.Soak, true)
+		t.readDuration("drain", &g.Timeouts.Drain, false)
+		t.readDuration("verify", &g.Timeouts.Verify, true)
 		t.reportUnknownKeys()
 	}
 }
@@ -225,25 +227,25 @@ func (r *guestReader) shared(m *mapping, e *guestEntry) {
 // readSystemDisk reads the disk key: either a size, or a mapping with size, options and backup.
 func readSystemDisk(m *mapping, g *Guest) {
 	if n := m.value("disk"); n == nil || n.Kind != yaml.MappingNode {
-		if v, ok := m.size("disk", parseDiskSize, MinDisk); ok {
+		if v, ok := m.readSize("disk", parseDiskSize, MinDisk); ok {
 			g.Disk = v
 		}
 		return
 	}
 
-	d := m.r.mapping(m.by["disk"].value, m.at("disk"))
-	if v, ok := d.size("size", parseDiskSize, MinDisk); ok {
+	d := m.r.readMapping(m.by["disk"].value, m.pathOf("disk"))
+	if v, ok := d.readSize("size", parseDiskSize, MinDisk); ok {
 		g.Disk = v
 	} else if !d.has("size") {
-		d.missing(d.node, "size", "")
+		d.reportMissing(d.node, "size", "")
 	}
-	g.DiskOptions = readOptions(d, diskOptions).stated()
-	g.DiskBackup, _ = word[Backup](d, "backup")
+	g.DiskOptions = readOptions(d, diskOptions).withValues()
+	g.DiskBackup, _ = readEnum[Backup](d, "backup")
 	d.reportUnknownKeys()
 }
 
-// over merges two maps. Entries of top override those of base.
-func over[M ~map[string]V, V any](base, top M) M {
+// mergeMaps merges two maps. Entries of top override those of base.
+func mergeMaps[M ~map[string]V, V any](base, top M) M {
 	if len(base) == 0 {
 		return top
 	}
@@ -258,11 +260,11 @@ func readStartup(m *mapping, g *Guest) {
 		return
 	}
 
-	s := m.r.mapping(n, m.at("startup"))
+	s := m.r.readMapping(n, m.pathOf("startup"))
 	read := func(key string, into **int) {
 		if s.has(key) && isNull(s.by[key].value) {
 			*into = nil // not inherited
-		} else if v, ok := s.integer(key); ok {
+		} else if v, ok := s.readInt(key); ok {
 			*into = &v
 		}
 	}
@@ -273,12 +275,12 @@ func readStartup(m *mapping, g *Guest) {
 }
 
 func readTags(m *mapping) []string {
-	all, nodes := m.texts("tags")
+	all, nodes := m.readTexts("tags")
 	var tags []string
 	for i, tag := range all {
 		lower := strings.ToLower(tag) // Proxmox compares tags case-insensitively
 		if !tagPattern.MatchString(lower) {
-			m.r.fault(nodes[i], m.at("tags"), "%s is not a tag (letters, digits, _ + . and -)", show(tag))
+			m.r.addFault(nodes[i], m.pathOf("tags"), "%s is not a tag (letters, digits, _ + . and -)", showValue(tag))
 		}
 		tags = append(tags, lower)
 	}
@@ -286,43 +288,43 @@ func readTags(m *mapping) []string {
 	return slices.Compact(tags)
 }
 
-// nics reads a guest's networks. Each entry is a network name or a mapping.
-func (r *guestReader) nics(n *yaml.Node, path string, g *Guest, defaults bool) {
+// readNICs reads a guest's networks. Each entry is a network name or a mapping.
+func (r *guestReader) readNICs(n *yaml.Node, path string, g *Guest, defaults bool) {
 	g.NICs = nil
-	items := r.list(n, path)
+	items := r.readList(n, path)
 	if n.Kind == yaml.SequenceNode && len(items) == 0 {
-		r.fault(n, path, "is empty, but a guest without a network cannot be reached")
+		r.addFault(n, path, "is empty, but a guest without a network cannot be reached")
 	}
 
 	for i, item := range items {
-		at := index(path, i)
+		at := indexPath(path, i)
 		if item.Kind != yaml.MappingNode {
-			if s, ok := r.text(item, at); ok {
+			if s, ok := r.readText(item, at); ok {
 				g.NICs = append(g.NICs, NIC{Network: s})
 			}
 			continue
 		}
 
-		m := r.mapping(item, at)
+		m := r.readMapping(item, at)
 		var nic NIC
-		if v, ok := m.text("network"); ok {
+		if v, ok := m.readText("network"); ok {
 			nic.Network = v
 		} else if !m.has("network") {
-			m.missing(item, "network", "")
+			m.reportMissing(item, "network", "")
 		}
 		if n := m.value("ip"); n != nil {
-			if s, ok := r.scalar(n, m.at("ip")); ok {
-				nic.Address = readNICAddress(r.reader, s, n, m.at("ip"), r.spec.Networks[nic.Network])
+			if s, ok := r.readScalar(n, m.pathOf("ip")); ok {
+				nic.Address = readNICAddress(r.reader, s, n, m.pathOf("ip"), r.spec.Networks[nic.Network])
 			}
 		}
 		if n := m.value("mac"); n != nil {
-			nic.MAC = readMAC(r.reader, n, m.at("mac"))
+			nic.MAC = readMAC(r.reader, n, m.pathOf("mac"))
 		}
-		nic.Options = readOptions(m, nicOptions).stated()
+		nic.Options = readOptions(m, nicOptions).withValues()
 
 		for _, key := range []string{"ip", "mac"} {
 			if defaults && m.has(key) {
-				r.fault(m.by[key].key, m.at(key), "belongs under a guest, not under defaults")
+				r.addFault(m.by[key].key, m.pathOf(key), "belongs under a guest, not under defaults")
 			}
 		}
 		m.reportUnknownKeys()
@@ -347,7 +349,7 @@ func readNICAddress(r *reader, s string, n *yaml.Node, path string, network *Net
 	if err != nil {
 		a, err := netip.ParseAddr(s)
 		if err != nil || a.Zone() != "" {
-			r.fault(n, path, "%s is neither an address (e.g. 192.0.2.212/24) nor dhcp", show(s))
+			r.addFault(n, path, "%s is neither an address (e.g. 192.0.2.212/24) nor dhcp", showValue(s))
 			return netip.Prefix{}
 		}
 		if !subnet.IsValid() {
@@ -359,13 +361,13 @@ func readNICAddress(r *reader, s string, n *yaml.Node, path string, network *Net
 		return prefix // the subnet is open, or its fault is already reported
 	}
 
-	switch reason := unusable(subnet, prefix.Addr()); {
+	switch reason := whyUnusable(subnet, prefix.Addr()); {
 	case reason != "":
-		r.fault(n, path, "%s %s", prefix.Addr(), reason)
+		r.addFault(n, path, "%s %s", prefix.Addr(), reason)
 	case prefix.Addr() == gateway:
-		r.fault(n, path, "%s is the gateway of %s: choose another address", prefix.Addr(), network.Name)
+		r.addFault(n, path, "%s is the gateway of %s: choose another address", prefix.Addr(), network.Name)
 	case prefix.Bits() != subnet.Bits() && prefix.Bits() < 8: // Proxmox refuses it
-		r.fault(n, path, "%s has a different prefix length than the subnet %s", prefix, subnet)
+		r.addFault(n, path, "%s has a different prefix length than the subnet %s", prefix, subnet)
 	case prefix.Bits() != subnet.Bits():
 		r.warn(n, path, "%s has a different prefix length than the subnet %s, so the guest may not reach other machines", prefix, subnet)
 		return prefix
@@ -375,10 +377,10 @@ func readNICAddress(r *reader, s string, n *yaml.Node, path string, network *Net
 	return netip.Prefix{}
 }
 
-var macPattern = whole(strings.Repeat(`([0-9A-F]{2})[-:.]?`, 5) + `([0-9A-F]{2})`)
+var macPattern = wholeMatchPattern(strings.Repeat(`([0-9A-F]{2})[-:.]?`, 5) + `([0-9A-F]{2})`)
 
 func readMAC(r *reader, n *yaml.Node, path string) string {
-	s, ok := r.scalar(n, path)
+	s, ok := r.readScalar(n, path)
 	if !ok {
 		return ""
 	}
@@ -390,11 +392,11 @@ func readMAC(r *reader, n *yaml.Node, path string) string {
 
 	switch {
 	case mac == "":
-		r.fault(n, path, "%s is not a MAC (e.g. BC:24:11:00:00:01)", show(s))
+		r.addFault(n, path, "%s is not a MAC (e.g. BC:24:11:00:00:01)", showValue(s))
 	case strings.IndexByte("13579BDF", mac[1]) >= 0:
-		r.fault(n, path, "%s is a multicast MAC: the second digit must be even", show(s))
+		r.addFault(n, path, "%s is a multicast MAC: the second digit must be even", showValue(s))
 	case mac == "00:00:00:00:00:00":
-		r.fault(n, path, "%s is not a usable MAC", show(s))
+		r.addFault(n, path, "%s is not a usable MAC", showValue(s))
 	default:
 		return mac
 	}

@@ -24,23 +24,23 @@ type keyHint struct {
 
 // The values that hints distinguish.
 var (
-	anything   = words(".*")
-	aNumber    = words(`(\d+)`)
-	aName      = words(`[a-z][\w.-]*`)
-	anAddress  = words(`[0-9a-f]*[.:][0-9a-f.:]+(/\d+)?|dhcp`)
-	aNewVolume = words(`([\w.-]+):(\d+)`) // STORAGE:GiB, as qm takes it
-	aYes       = words(strings.Join(trueWords, "|"))
-	aNo        = words(strings.Join(falseWords, "|"))
+	anything   = wordsPattern(".*")
+	aNumber    = wordsPattern(`(\d+)`)
+	aName      = wordsPattern(`[a-z][\w.-]*`)
+	anAddress  = wordsPattern(`[0-9a-f]*[.:][0-9a-f.:]+(/\d+)?|dhcp`)
+	aNewVolume = wordsPattern(`([\w.-]+):(\d+)`) // STORAGE:GiB, as qm takes it
+	aYes       = wordsPattern(strings.Join(trueWords, "|"))
+	aNo        = wordsPattern(strings.Join(falseWords, "|"))
 )
 
 // The keys that people guess in several places. Settings of k3s that hold secrets are left out, because a hint repeats the value.
 var (
-	storageKeys     = words("storages?|storagepool|datastore|datastoreid")
-	vipKeys         = words("vip|kubevip|virtualip|apivip")
-	serverCounts    = words("servers|masters|controlplanes?")
-	agentCounts     = words("agents|workers|nodes")
-	clusterSettings = words(folded(strings.Join(clusterSettingNames, "|")))
-	nodeSettings    = words(folded(strings.Join(nodeSettingNames, "|")))
+	storageKeys     = wordsPattern("storages?|storagepool|datastore|datastoreid")
+	vipKeys         = wordsPattern("vip|kubevip|virtualip|apivip")
+	serverCounts    = wordsPattern("servers|masters|controlplanes?")
+	agentCounts     = wordsPattern("agents|workers|nodes")
+	clusterSettings = wordsPattern(foldWord(strings.Join(clusterSettingNames, "|")))
+	nodeSettings    = wordsPattern(foldWord(strings.Join(nodeSettingNames, "|")))
 )
 
 // Common settings of k3s: those that all servers share, and those that any node may have.
@@ -66,116 +66,116 @@ const (
 
 // keyHints lists the hints. The first that matches applies.
 var keyHints = []keyHint{
-	{beside: "cpus", keys: words("cpu"), values: aNumber, write: "cpus: <value>"},
-	{beside: "cpus", keys: words("cpu|cputype"), values: aName, write: "options: {cpu: <value>}"},
+	{beside: "cpus", keys: wordsPattern("cpu"), values: aNumber, write: "cpus: <value>"},
+	{beside: "cpus", keys: wordsPattern("cpu|cputype"), values: aName, write: "options: {cpu: <value>}"},
 	{
-		beside: "cpus", keys: words("cpu|cputype"), values: anything,
+		beside: "cpus", keys: wordsPattern("cpu|cputype"), values: anything,
 		write: "cpus: NUMBER; for the type of the CPU, options: {cpu: TYPE}",
 	},
-	{beside: "cpus", keys: words("sockets"), values: anything, write: "cpus: NUMBER"},
-	{beside: "memory", keys: words("memorymb"), values: aNumber, write: "memory: ${1}MiB"},
-	{beside: "memory", keys: words("memorygb"), values: aNumber, write: "memory: ${1}GiB"},
-	{beside: "memory", keys: words("memory(mb|gb)"), values: anything, write: "memory: SIZE, with a unit such as GiB"},
+	{beside: "cpus", keys: wordsPattern("sockets"), values: anything, write: "cpus: NUMBER"},
+	{beside: "memory", keys: wordsPattern("memorymb"), values: aNumber, write: "memory: ${1}MiB"},
+	{beside: "memory", keys: wordsPattern("memorygb"), values: aNumber, write: "memory: ${1}GiB"},
+	{beside: "memory", keys: wordsPattern("memory(mb|gb)"), values: anything, write: "memory: SIZE, with a unit such as GiB"},
 	{
-		beside: "image", keys: words("template|templateid|clonefrom"), values: aNumber,
+		beside: "image", keys: wordsPattern("template|templateid|clonefrom"), values: aNumber,
 		write: "image: NAME, and images: {NAME: {template: <value>}}" + atTheTop,
 	},
-	{beside: "image", keys: words("template"), values: words("true|false|yes|no"), write: "image: NAME, a key of images"},
-	{beside: "image", keys: words("template|os|isoimage"), values: aName, write: "image: <value>, a key of images"},
-	{beside: "image", keys: words("template|os|isoimage"), values: anything, write: "image: NAME, a key of images"},
-	{beside: "firmware", keys: words("uefi"), values: aNo, write: "firmware: seabios"},
-	{beside: "firmware", keys: words("secureboot|efidisk0?"), values: aNo, write: "firmware: FIRMWARE, which is seabios or ovmf"},
-	{beside: "firmware", keys: words("uefi|secureboot|efidisk0?"), values: anything, write: "firmware: ovmf"},
+	{beside: "image", keys: wordsPattern("template"), values: wordsPattern("true|false|yes|no"), write: "image: NAME, a key of images"},
+	{beside: "image", keys: wordsPattern("template|os|isoimage"), values: aName, write: "image: <value>, a key of images"},
+	{beside: "image", keys: wordsPattern("template|os|isoimage"), values: anything, write: "image: NAME, a key of images"},
+	{beside: "firmware", keys: wordsPattern("uefi"), values: aNo, write: "firmware: seabios"},
+	{beside: "firmware", keys: wordsPattern("secureboot|efidisk0?"), values: aNo, write: "firmware: FIRMWARE, which is seabios or ovmf"},
+	{beside: "firmware", keys: wordsPattern("uefi|secureboot|efidisk0?"), values: anything, write: "firmware: ovmf"},
 	{
-		beside: "pci", keys: words(`gpu|hostpci\d*|pcie?|passthrough`),
-		values: words(".*(" + pciAddress + "|mapping=).*"), write: "pci: <value>",
+		beside: "pci", keys: wordsPattern(`gpu|hostpci\d*|pcie?|passthrough`),
+		values: wordsPattern(".*(" + pciAddress + "|mapping=).*"), write: "pci: <value>",
 	},
 	{
-		beside: "pci", keys: words(`gpu|hostpci\d*|pcie?|passthrough`), values: anything,
+		beside: "pci", keys: wordsPattern(`gpu|hostpci\d*|pcie?|passthrough`), values: anything,
 		write: "pci: [ADDRESS], as lspci shows it on the host",
 	},
-	{beside: "usb", keys: words(`usb\d+`), values: words(".*[-:=].*|spice"), write: "usb: <value>"},
-	{beside: "usb", keys: words(`usb\d+`), values: anything, write: "usb: [ID], as lsusb shows it on the host"},
-	{beside: "dataDisks", keys: words("(scsi|sata|virtio)0"), values: aNewVolume, write: "disk: ${2}GiB"},
-	{beside: "dataDisks", keys: words("(scsi|sata|virtio)0"), values: anything, write: "disk: SIZE"},
+	{beside: "usb", keys: wordsPattern(`usb\d+`), values: wordsPattern(".*[-:=].*|spice"), write: "usb: <value>"},
+	{beside: "usb", keys: wordsPattern(`usb\d+`), values: anything, write: "usb: [ID], as lsusb shows it on the host"},
+	{beside: "dataDisks", keys: wordsPattern("(scsi|sata|virtio)0"), values: aNewVolume, write: "disk: ${2}GiB"},
+	{beside: "dataDisks", keys: wordsPattern("(scsi|sata|virtio)0"), values: anything, write: "disk: SIZE"},
 	{
-		beside: "dataDisks", keys: words(`scsi\d+`), values: aNewVolume,
+		beside: "dataDisks", keys: wordsPattern(`scsi\d+`), values: aNewVolume,
 		write: "dataDisks: [{slot: <key>, storage: $1, size: ${2}GiB}]",
 	},
 	{
-		beside: "dataDisks", keys: words(`(scsi|sata|ide|virtio)\d+|volumes`), values: anything,
+		beside: "dataDisks", keys: wordsPattern(`(scsi|sata|ide|virtio)\d+|volumes`), values: anything,
 		write: "dataDisks: [{storage: STORAGE, size: SIZE}]",
 	},
 	{
-		beside: "dataDisks", keys: words("ip|ips|ipaddress|address"), values: anAddress,
+		beside: "dataDisks", keys: wordsPattern("ip|ips|ipaddress|address"), values: anAddress,
 		write: "networks: [{network: NAME, ip: <value>}]",
 	},
-	{beside: "dataDisks", keys: words("gateway|gw"), values: anAddress, write: "networks.NAME.gateway: <value>" + atTheTop},
-	{beside: "dataDisks", keys: words("dhcp"), values: aYes, write: "networks: [{network: NAME, ip: dhcp}]"},
+	{beside: "dataDisks", keys: wordsPattern("gateway|gw"), values: anAddress, write: "networks.NAME.gateway: <value>" + atTheTop},
+	{beside: "dataDisks", keys: wordsPattern("dhcp"), values: aYes, write: "networks: [{network: NAME, ip: dhcp}]"},
 	{
-		beside: "dataDisks", keys: words(`ip|ips|ipaddress|address|dhcp|net\d*|ipconfig\d*|nic`),
+		beside: "dataDisks", keys: wordsPattern(`ip|ips|ipaddress|address|dhcp|net\d*|ipconfig\d*|nic`),
 		values: anything, write: "networks: [{network: NAME, ip: ADDRESS}]; without ip it uses DHCP",
 	},
-	{beside: "dataDisks", keys: words("role|labels|taints"), values: anything, write: "k3s: {<key>: <value>}"},
+	{beside: "dataDisks", keys: wordsPattern("role|labels|taints"), values: anything, write: "k3s: {<key>: <value>}"},
 	{
-		beside: "dataDisks", keys: words("server|agent|master|worker|controlplane"),
-		values: words("true|yes"), write: "k3s: {role: <key>}",
+		beside: "dataDisks", keys: wordsPattern("server|agent|master|worker|controlplane"),
+		values: wordsPattern("true|yes"), write: "k3s: {role: <key>}",
 	},
 	{
-		beside: "dataDisks", keys: words("server|agent|master|worker|controlplane"), values: anything,
+		beside: "dataDisks", keys: wordsPattern("server|agent|master|worker|controlplane"), values: anything,
 		write: "k3s: {role: ROLE}, which is server or agent",
 	},
-	{beside: "cloudInit", keys: words("packages|timezone|locale"), values: anything, write: "cloudInit: {<key>: <value>}"},
+	{beside: "cloudInit", keys: wordsPattern("packages|timezone|locale"), values: anything, write: "cloudInit: {<key>: <value>}"},
 	{
-		beside: "cloudInit", keys: words("runcmd|bootcmd|mounts|users|ntp|password|chpasswd"),
+		beside: "cloudInit", keys: wordsPattern("runcmd|bootcmd|mounts|users|ntp|password|chpasswd"),
 		values: anything, write: "cloudInit: {<key>: ...}",
 	},
-	{beside: "cloudInit", keys: words("writefiles"), values: anything, write: "cloudInit: {write_files: ...}"},
+	{beside: "cloudInit", keys: wordsPattern("writefiles"), values: anything, write: "cloudInit: {write_files: ...}"},
 	{
-		beside: "cloudInit", keys: words("cipassword|cicustom"), values: anything,
+		beside: "cloudInit", keys: wordsPattern("cipassword|cicustom"), values: anything,
 		write: "cloudInit: {KEY: VALUE}, with cloud-init's own keys",
 	},
-	{beside: "state", keys: words("started|running|power|enabled"), values: aYes, write: "state: running"},
-	{beside: "state", keys: words("started|running|power|enabled"), values: aNo, write: "state: stopped"},
-	{beside: "state", keys: words("power"), values: words("running|started|stopped"), write: "state: <value>"},
+	{beside: "state", keys: wordsPattern("started|running|power|enabled"), values: aYes, write: "state: running"},
+	{beside: "state", keys: wordsPattern("started|running|power|enabled"), values: aNo, write: "state: stopped"},
+	{beside: "state", keys: wordsPattern("power"), values: wordsPattern("running|started|stopped"), write: "state: <value>"},
 	{
-		beside: "state", keys: words("started|running|power|enabled"), values: anything,
+		beside: "state", keys: wordsPattern("started|running|power|enabled"), values: anything,
 		write: "state: STATE, which is running or stopped",
 	},
-	{beside: "dataDisks", keys: words("diskoptions"), values: anything, write: "disk: {size: SIZE, options: <value>}"},
-	{beside: "dataDisks", keys: words("diskcache"), values: anything, write: "disk: {size: SIZE, options: {cache: <value>}}"},
+	{beside: "dataDisks", keys: wordsPattern("diskoptions"), values: anything, write: "disk: {size: SIZE, options: <value>}"},
+	{beside: "dataDisks", keys: wordsPattern("diskcache"), values: anything, write: "disk: {size: SIZE, options: {cache: <value>}}"},
 	{
-		beside: "dataDisks", keys: words("ssd|iothread|cache|discard"), values: anything,
+		beside: "dataDisks", keys: wordsPattern("ssd|iothread|cache|discard"), values: anything,
 		write: "disk: {size: SIZE, options: {<key>: <value>}}",
 	},
 	{
 		beside: "options",
-		keys:   words("balloon|numa|hugepages|vga|tpm|tpmstate0?|protection|description|ostype|tablet|rng0|watchdog|affinity|cpulimit|cpuunits"),
+		keys:   wordsPattern("balloon|numa|hugepages|vga|tpm|tpmstate0?|protection|description|ostype|tablet|rng0|watchdog|affinity|cpulimit|cpuunits"),
 		values: anything, write: "options: {<key>: <value>}, in the syntax of qm set",
 	},
 	{
-		beside: "network", keys: words("firewall|trunks|rate|model|queues"), values: anything,
+		beside: "network", keys: wordsPattern("firewall|trunks|rate|model|queues"), values: anything,
 		write: "options: {<key>: <value>}, in the syntax of qm set",
 	},
-	{beside: "network", keys: words("vlan|vlantag|tag"), values: anything, write: "networks.NAME.vlan: <value>" + atTheTop},
-	{beside: "network", keys: words("mtu"), values: anything, write: "networks.NAME.mtu: <value>" + atTheTop},
-	{beside: "network", keys: words("gateway|gw"), values: anything, write: "networks.NAME.gateway: <value>" + atTheTop},
-	{beside: "network", keys: words("bridge"), values: anything, write: bridgeHint},
-	{beside: "dataDisks", keys: words("bridge"), values: anything, write: bridgeHint},
+	{beside: "network", keys: wordsPattern("vlan|vlantag|tag"), values: anything, write: "networks.NAME.vlan: <value>" + atTheTop},
+	{beside: "network", keys: wordsPattern("mtu"), values: anything, write: "networks.NAME.mtu: <value>" + atTheTop},
+	{beside: "network", keys: wordsPattern("gateway|gw"), values: anything, write: "networks.NAME.gateway: <value>" + atTheTop},
+	{beside: "network", keys: wordsPattern("bridge"), values: anything, write: bridgeHint},
+	{beside: "dataDisks", keys: wordsPattern("bridge"), values: anything, write: bridgeHint},
 	{beside: "dataDisks", keys: storageKeys, values: anything, write: storageHint},
-	{beside: "dataDisks", keys: words("dns|nameservers?"), values: anything, write: "networks.NAME.dns: <value>" + atTheTop},
-	{beside: "dataDisks", keys: words("gateway|gw"), values: anything, write: "networks.NAME.gateway: ADDRESS" + atTheTop},
-	{beside: "dataDisks", keys: words("subnet|vlan|mtu"), values: anything, write: "networks.NAME.<key>: <value>" + atTheTop},
-	{beside: "subnet", keys: words("bridges?|interface"), values: anything, write: bridgeHint},
+	{beside: "dataDisks", keys: wordsPattern("dns|nameservers?"), values: anything, write: "networks.NAME.dns: <value>" + atTheTop},
+	{beside: "dataDisks", keys: wordsPattern("gateway|gw"), values: anything, write: "networks.NAME.gateway: ADDRESS" + atTheTop},
+	{beside: "dataDisks", keys: wordsPattern("subnet|vlan|mtu"), values: anything, write: "networks.NAME.<key>: <value>" + atTheTop},
+	{beside: "subnet", keys: wordsPattern("bridges?|interface"), values: anything, write: bridgeHint},
 	{beside: "subnet", keys: storageKeys, values: anything, write: storageHint},
-	{beside: "subnet", keys: words("vip"), values: anything, write: "k3s.endpoint.vip: <value>" + atTheTop},
-	{beside: "subnet", keys: words("ips|addresses|pool"), values: anything, write: "range: <value>"},
-	{beside: "bridges", keys: words("bridge"), values: anything, write: "bridges: {NETWORK: <value>}"},
+	{beside: "subnet", keys: wordsPattern("vip"), values: anything, write: "k3s.endpoint.vip: <value>" + atTheTop},
+	{beside: "subnet", keys: wordsPattern("ips|addresses|pool"), values: anything, write: "range: <value>"},
+	{beside: "bridges", keys: wordsPattern("bridge"), values: anything, write: "bridges: {NETWORK: <value>}"},
 	{beside: "bridges", keys: storageKeys, values: anything, write: "storage: {disks: <value>}"},
-	{beside: "taints", keys: words("version"), values: anything, write: "k3s.version: <value>" + atTheTop},
-	{beside: "taints", keys: words("vip"), values: anything, write: "k3s.endpoint.vip: <value>" + atTheTop},
+	{beside: "taints", keys: wordsPattern("version"), values: anything, write: "k3s.version: <value>" + atTheTop},
+	{beside: "taints", keys: wordsPattern("vip"), values: anything, write: "k3s.endpoint.vip: <value>" + atTheTop},
 	{
-		beside: "taints", keys: words("count|replicas"), values: aNumber,
+		beside: "taints", keys: wordsPattern("count|replicas"), values: aNumber,
 		write: "count: <value>, in an entry of guests that has k3s: {role: ROLE}",
 	},
 	{beside: "taints", keys: clusterSettings, values: anything, write: "k3s.config.<setting>: <value>" + atTheTop},
@@ -184,40 +184,40 @@ var keyHints = []keyHint{
 	{beside: "endpoint", keys: vipKeys, values: anything, write: "endpoint: {vip: ADDRESS}"},
 	{beside: "endpoint", keys: clusterSettings, values: anything, write: "config: {<setting>: <value>}"},
 	{beside: "endpoint", keys: nodeSettings, values: anything, write: "config: {<setting>: <value>}"},
-	{beside: "endpoint", keys: words("traefik|servicelb"), values: aNo, write: "config: {disable: [<key>]}"},
-	{beside: "endpoint", keys: words("channel|release"), values: anything, write: "version: <value>"},
+	{beside: "endpoint", keys: wordsPattern("traefik|servicelb"), values: aNo, write: "config: {disable: [<key>]}"},
+	{beside: "endpoint", keys: wordsPattern("channel|release"), values: anything, write: "version: <value>"},
 	{beside: "endpoint", keys: serverCounts, values: aNumber, write: serversHint + atTheTop},
 	{beside: "endpoint", keys: agentCounts, values: aNumber, write: agentsHint + atTheTop},
-	{beside: "guests", keys: words("bridges?"), values: anything, write: bridgeHint},
+	{beside: "guests", keys: wordsPattern("bridges?"), values: anything, write: bridgeHint},
 	{beside: "guests", keys: storageKeys, values: anything, write: storageHint},
 	{beside: "guests", keys: vipKeys, values: anAddress, write: "k3s: {endpoint: {vip: <value>}}"},
 	{beside: "guests", keys: vipKeys, values: anything, write: "k3s: {endpoint: {vip: ADDRESS}}"},
 	{beside: "guests", keys: serverCounts, values: aNumber, write: serversHint},
 	{beside: "guests", keys: agentCounts, values: aNumber, write: agentsHint},
 	{
-		beside: "guests", keys: words("vms|nodes|machines|servers|workers|agents"), values: anything,
+		beside: "guests", keys: wordsPattern("vms|nodes|machines|servers|workers|agents"), values: anything,
 		write: "guests: {NAME: {count: NUMBER, k3s: {role: ROLE}}}",
 	},
-	{beside: "guests", keys: words("(k3s)?version"), values: words(`v?1\.\d+.*|stable|latest`), write: "k3s: {version: <value>}"},
+	{beside: "guests", keys: wordsPattern("(k3s)?version"), values: wordsPattern(`v?1\.\d+.*|stable|latest`), write: "k3s: {version: <value>}"},
 	{beside: "guests", keys: clusterSettings, values: anything, write: "k3s: {config: {<setting>: <value>}}"},
-	{beside: "guests", keys: words("image|os"), values: aName, write: "defaults: {image: <value>}"},
-	{beside: "guests", keys: words("cpus|memory|disk|user"), values: anything, write: "defaults: {<key>: <value>}"},
-	{beside: "guests", keys: words("sshkeys?"), values: anything, write: "defaults: {sshKeys: <value>}"},
+	{beside: "guests", keys: wordsPattern("image|os"), values: aName, write: "defaults: {image: <value>}"},
+	{beside: "guests", keys: wordsPattern("cpus|memory|disk|user"), values: anything, write: "defaults: {<key>: <value>}"},
+	{beside: "guests", keys: wordsPattern("sshkeys?"), values: anything, write: "defaults: {sshKeys: <value>}"},
 	{
-		beside: "guests", keys: words("subnet|range|gateway|dns|vlan"), values: anything,
+		beside: "guests", keys: wordsPattern("subnet|range|gateway|dns|vlan"), values: anything,
 		write: "networks: {lan: {<key>: <value>}}",
 	},
-	{beside: "bridges", keys: words("host"), values: anAddress, write: "address: <value>"},
-	{beside: "bridges", keys: words("host"), values: anything, write: "address: IP-ADDRESS"},
+	{beside: "bridges", keys: wordsPattern("host"), values: anAddress, write: "address: <value>"},
+	{beside: "bridges", keys: wordsPattern("host"), values: anything, write: "address: IP-ADDRESS"},
 }
 
-func words(pattern string) *regexp.Regexp {
+func wordsPattern(pattern string) *regexp.Regexp {
 	return regexp.MustCompile(`^(?i:` + pattern + `)$`)
 }
 
-// otherWord returns what to write in place of an entry with an unknown key, or "" if that is not known.
-func otherWord(e entry, known []string) string {
-	key := folded(strings.TrimSpace(e.key.Value))
+// replacementForKey returns what to write in place of an entry with an unknown key, or "" if that is not known.
+func replacementForKey(e entry, known []string) string {
+	key := foldWord(strings.TrimSpace(e.key.Value))
 	for _, h := range keyHints {
 		if !h.keys.MatchString(key) || !slices.Contains(known, h.beside) {
 			continue
@@ -233,7 +233,7 @@ func otherWord(e entry, known []string) string {
 // settingNamed returns the setting of k3s that folds to a key, or "".
 func settingNamed(key string) string {
 	for _, name := range slices.Concat(clusterSettingNames, nodeSettingNames) {
-		if folded(name) == key {
+		if foldWord(name) == key {
 			return name
 		}
 	}
@@ -247,16 +247,16 @@ func imageHint(name string, known []string) string {
 		return text
 	}
 
-	family := folded(notInFamily.Split(name, 2)[0])
+	family := foldWord(notInFamily.Split(name, 2)[0])
 	same := slices.DeleteFunc(slices.Clone(known), func(k string) bool { return family == "" || !strings.HasPrefix(k, family) })
 	for _, n := range catalogue.Images {
-		hasCodeName := strings.Contains(n.URL, "/"+folded(name)+"/") // such as noble
+		hasCodeName := strings.Contains(n.URL, "/"+foldWord(name)+"/") // such as noble
 		if hasCodeName && slices.Contains(known, n.Name) && !slices.Contains(same, n.Name) {
 			same = append(same, n.Name)
 		}
 	}
 
-	if near := hint(name, known); near != "" || len(same) == 0 {
+	if near := didYouMean(name, known); near != "" || len(same) == 0 {
 		return near
 	}
 	return "; write " + human.Either(same)
@@ -279,7 +279,7 @@ var notInFamily = regexp.MustCompile(`[^A-Za-z]`)
 // oneLine returns a value as it can stand within braces, or "..." if it is missing or too long for a message.
 func oneLine(n *yaml.Node) string {
 	const most = 100
-	text, err := yaml.Marshal(&yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle, Content: []*yaml.Node{bare(n)}})
+	text, err := yaml.Marshal(&yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle, Content: []*yaml.Node{bareCopy(n)}})
 	line, closed := strings.CutSuffix(strings.TrimPrefix(string(text), "["), "]\n")
 	fits := closed && len(line) <= most && !strings.Contains(line, "\n")
 	if err != nil || isNull(n) || !fits {
@@ -288,9 +288,9 @@ func oneLine(n *yaml.Node) string {
 	return line
 }
 
-// hint returns a "did you mean" suffix for an error message, or "" if no known word is close.
-func hint(word string, known []string) string {
-	near := nearest(word, known)
+// didYouMean returns a "did you mean" suffix for an error message, or "" if no known word is close.
+func didYouMean(word string, known []string) string {
+	near := nearestWord(word, known)
 	if near == "" {
 		return ""
 	}
@@ -318,9 +318,9 @@ func exampleAt(path string) string {
 	return fmt.Sprintf(" (e.g. %s: %s)", path[strings.LastIndexByte(path, '.')+1:], value)
 }
 
-// keysHere returns a message suffix that lists the valid keys, or points to the docs if there are
+// validKeysHint returns a message suffix that lists the valid keys, or points to the docs if there are
 // too many.
-func keysHere(known []string) string {
+func validKeysHint(known []string) string {
 	known = slices.Compact(slices.Sorted(slices.Values(known)))
 	if len(known) == 0 || len(known) > 8 {
 		return "; docs/reference/spec.md lists all keys"
@@ -330,9 +330,9 @@ func keysHere(known []string) string {
 
 var notInNames = regexp.MustCompile(`[^a-z0-9]+`)
 
-// nameLike suggests a valid name for an invalid one. For a domain name it uses the first label.
-func nameLike(name string) string {
-	name, _, _ = strings.Cut(strings.ToLower(masked(name)), ".")
+// suggestName suggests a valid name for an invalid one. For a domain name it uses the first label.
+func suggestName(name string) string {
+	name, _, _ = strings.Cut(strings.ToLower(maskCredentials(name)), ".")
 	name = strings.Trim(notInNames.ReplaceAllString(name, "-"), "-")
 	if !IsName(name) {
 		return ""

@@ -17,7 +17,7 @@ guests:
 }
 
 // People paste a hint. So it must mean what they wrote, and be valid once its placeholders are filled in.
-func TestAHintForAMisplacedKeyHasTheUsersOwnValue(t *testing.T) {
+func TestHintForMisplacedKeyHasUsersValue(t *testing.T) {
 	filled := strings.NewReplacer("NAME", "lan", "SIZE", "20GiB")
 	for wrote, want := range map[string]string{
 		"role: agent":                    "k3s: {role: agent}",
@@ -51,7 +51,7 @@ func TestAHintForAMisplacedKeyHasTheUsersOwnValue(t *testing.T) {
 	}
 }
 
-func TestAHintInventsNoValueAndShowsNoSecret(t *testing.T) {
+func TestHintInventsNoValueAndShowsNoSecret(t *testing.T) {
 	for wrote, want := range map[string]string{
 		"labels: {disk: ssd}":                    "k3s: {labels: {disk: ssd}}",
 		"server: false":                          "k3s: {role: ROLE}",

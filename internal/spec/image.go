@@ -21,19 +21,19 @@ var digests = []struct {
 }
 
 func readImage(r *reader, e entry, path string) *Image {
-	m := r.mapping(e.value, path)
+	m := r.readMapping(e.value, path)
 	image := &Image{Name: e.key.Value, Type: ImageDisk}
 	if n := m.value("url"); n != nil {
-		image.URL = readURL(r, n, m.at("url"))
+		image.URL = readURL(r, n, m.pathOf("url"))
 	} else if !m.has("url") && !m.has("template") {
-		m.missing(e.key, "url", "")
+		m.reportMissing(e.key, "url", "")
 	}
 	if n := m.value("mirrors"); n != nil {
-		readMirrors(r, n, m.at("mirrors"), image)
+		readMirrors(r, n, m.pathOf("mirrors"), image)
 	}
 	// An invalid type leaves Type empty, so that it causes no follow-up fault.
 	if m.has("type") {
-		image.Type, _ = word[ImageType](m, "type")
+		image.Type, _ = readEnum[ImageType](m, "type")
 	}
 
 	for _, d := range digests {
@@ -41,10 +41,10 @@ func readImage(r *reader, e entry, path string) *Image {
 		if n == nil {
 			continue
 		}
-		s, ok := r.scalar(n, m.at(d.key))
+		s, ok := r.readScalar(n, m.pathOf(d.key))
 		s = strings.TrimPrefix(s, d.key+":")
 		if ok && !d.pattern.MatchString(s) {
-			r.fault(n, m.at(d.key), "%s is not a %s (%s hexadecimal digits)", show(s), d.name, d.digits)
+			r.addFault(n, m.pathOf(d.key), "%s is not a %s (%s hexadecimal digits)", showValue(s), d.name, d.digits)
 		}
 		if d.key == "sha256" {
 			image.SHA256 = strings.ToLower(s)
@@ -54,9 +54,9 @@ func readImage(r *reader, e entry, path string) *Image {
 	}
 
 	if n := m.value("checksums"); n != nil {
-		image.Checksums = readURL(r, n, m.at("checksums"))
+		image.Checksums = readURL(r, n, m.pathOf("checksums"))
 		if strings.HasPrefix(strings.ToLower(image.Checksums), "http://") {
-			r.warn(n, m.at("checksums"), "checksums downloaded over http can be tampered with; use https")
+			r.warn(n, m.pathOf("checksums"), "checksums downloaded over http can be tampered with; use https")
 		}
 	}
 
@@ -68,22 +68,22 @@ func readImage(r *reader, e entry, path string) *Image {
 
 // readTemplate reads the keys of an image that is copied from a Proxmox template.
 func readTemplate(m *mapping, image *Image) {
-	image.Template, _ = m.integer("template")
-	image.Host, _ = m.text("host")
+	image.Template, _ = m.readInt("template")
+	image.Host, _ = m.readText("host")
 	if !m.has("template") {
 		if m.has("host") {
-			m.r.fault(m.by["host"].key, m.at("host"), "names the host of a template, but the image has no template")
+			m.r.addFault(m.by["host"].key, m.pathOf("host"), "names the host of a template, but the image has no template")
 		}
 		return
 	}
 
 	for _, key := range []string{"url", "mirrors", "checksums"} {
 		if m.has(key) {
-			m.r.fault(m.by[key].key, m.at(key), "conflicts with template"+LineReference+": an image is either downloaded or copied from a template", m.by["template"].key.Line)
+			m.r.addFault(m.by[key].key, m.pathOf(key), "conflicts with template"+LineReference+": an image is either downloaded or copied from a template", m.by["template"].key.Line)
 		}
 	}
 	if image.Type == ImageISO {
-		m.r.fault(m.by["type"].key, m.at("type"), "a template provides a disk image, not an ISO file")
+		m.r.addFault(m.by["type"].key, m.pathOf("type"), "a template provides a disk image, not an ISO file")
 	}
 }
 
@@ -98,7 +98,7 @@ func checkOneChecksum(m *mapping, e entry) {
 		case first == "":
 			first = key
 		default:
-			m.r.fault(m.by[key].key, m.at(key), "conflicts with %s"+LineReference+": keep only one of sha256, sha512 and checksums", first, m.by[first].key.Line)
+			m.r.addFault(m.by[key].key, m.pathOf(key), "conflicts with %s"+LineReference+": keep only one of sha256, sha512 and checksums", first, m.by[first].key.Line)
 		}
 	}
 	if first == "" && m.node.Kind == yaml.MappingNode && !m.has("template") {
@@ -107,8 +107,8 @@ func checkOneChecksum(m *mapping, e entry) {
 }
 
 func readMirrors(r *reader, n *yaml.Node, path string, image *Image) {
-	for i, item := range r.list(n, path) {
-		at := index(path, i)
+	for i, item := range r.readList(n, path) {
+		at := indexPath(path, i)
 		mirror := readURL(r, item, at)
 		if mirror != "" && mirror != image.URL && !slices.Contains(image.Mirrors, mirror) {
 			image.Mirrors = append(image.Mirrors, mirror)
@@ -119,7 +119,7 @@ func readMirrors(r *reader, n *yaml.Node, path string, image *Image) {
 // readURL reads an image's https, http or file URL, or its path on the hosts. It may contain a user and
 // password, because many mirrors need them.
 func readURL(r *reader, n *yaml.Node, path string) string {
-	s, ok := r.text(n, path)
+	s, ok := r.readText(n, path)
 	if !ok {
 		return ""
 	}
@@ -127,8 +127,8 @@ func readURL(r *reader, n *yaml.Node, path string) string {
 		s = (&url.URL{Scheme: "file", Path: s}).String()
 	}
 
-	if reason := badURL(s); reason != "" {
-		r.fault(n, path, "%s %s%s", showURL(s), reason, templateHint(s))
+	if reason := whyBadURL(s); reason != "" {
+		r.addFault(n, path, "%s %s%s", showURL(s), reason, templateHint(s))
 		return ""
 	}
 	if redact.Value("url", s) != s {
@@ -140,7 +140,7 @@ func readURL(r *reader, n *yaml.Node, path string) string {
 	return strings.ToLower(scheme) + ":" + rest
 }
 
-func badURL(s string) string {
+func whyBadURL(s string) string {
 	u, err := url.Parse(s)
 	switch {
 	case err != nil || strings.ContainsAny(s, " \t\r\n"):
@@ -167,9 +167,9 @@ func hasUser(s string) bool {
 	return err == nil && u.User != nil
 }
 
-// masked hides the user and password of a URL in text. It hides everything from the scheme to the
+// maskCredentials hides the user and password of a URL in text. It hides everything from the scheme to the
 // last @, because the password in a malformed URL can contain slashes and spaces.
-func masked(text string) string {
+func maskCredentials(text string) string {
 	if at := strings.LastIndex(text, "@"); at >= 0 {
 		if i := strings.Index(text[:at], "://"); i >= 0 {
 			return text[:i] + "://***" + text[at:]
@@ -184,5 +184,5 @@ func showURL(s string) string {
 	if at := strings.LastIndex(s, "@"); at >= 0 && !strings.Contains(s[:at], "://") {
 		s = "***" + s[at:]
 	}
-	return show(s)
+	return showValue(s)
 }

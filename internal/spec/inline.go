@@ -14,7 +14,7 @@ import (
 )
 
 // InlineFiles replaces the file names in a Spec's text with the files' contents, without changing
-// any line number. It covers cloudInit, k3s.manifests, and sshKeys entries that are
+// any line number. It covers inlineCloudInit, k3s.manifests, and readSSHKeys entries that are
 // paths. read receives each path as written, and must resolve ~ and relative paths. list returns
 // the files in a folder, and must fail for a file.
 //
@@ -23,7 +23,7 @@ import (
 // private key, is reported in faults, and that file is never inlined. Invalid YAML is returned
 // unchanged, for Parse to report. warnings name the files in manifest folders that were skipped.
 func InlineFiles(name string, data []byte, read func(path string) ([]byte, error), list func(path string) ([]string, error)) (inlined []byte, missing, warnings []Fault, faults Faults) {
-	root, _, bad := document(name, data)
+	root, _, bad := parseDocument(name, data)
 	if len(bad) > 0 {
 		return data, nil, nil, nil
 	}
@@ -40,23 +40,23 @@ func InlineFiles(name string, data []byte, read func(path string) ([]byte, error
 	}
 
 	if _, n := child(root, "defaults"); n != nil {
-		in.keysOf(n, "defaults")
-		in.cloudInit(n, "defaults")
+		in.inlineSSHKeys(n, "defaults")
+		in.inlineCloudInit(n, "defaults")
 	}
 	if _, n := child(root, "guests"); n != nil && n.Kind == yaml.MappingNode {
 		for _, e := range entries(n) {
-			in.keysOf(e.value, join("guests", e.key.Value))
-			in.cloudInit(e.value, join("guests", e.key.Value))
+			in.inlineSSHKeys(e.value, joinPath("guests", e.key.Value))
+			in.inlineCloudInit(e.value, joinPath("guests", e.key.Value))
 		}
 	}
-	in.manifests(root)
+	in.inlineManifests(root)
 
 	size := len(data)
 	for _, e := range in.edits {
 		size += len(e.text)
 	}
 	if max(size, bytesRead) > MaxBytes {
-		return data, nil, nil, tooLarge(name, " with the files that it names")
+		return data, nil, nil, tooLargeFault(name, " with the files that it names")
 	}
 
 	in.missing.sort()
@@ -64,7 +64,7 @@ func InlineFiles(name string, data []byte, read func(path string) ([]byte, error
 	if len(in.edits) == 0 {
 		return data, in.missing, in.warnings, in.faults
 	}
-	out, unplaced := in.apply(data)
+	out, unplaced := in.applyEdits(data)
 	in.faults = append(in.faults, unplaced...)
 	in.faults.sort()
 	return out, in.missing, in.warnings, in.faults
@@ -89,8 +89,8 @@ type inliner struct {
 	faults   Faults
 }
 
-// apply makes the edits from last to first, so that the columns of the remaining edits stay valid.
-func (in *inliner) apply(data []byte) ([]byte, Faults) {
+// applyEdits makes the edits from last to first, so that the columns of the remaining edits stay valid.
+func (in *inliner) applyEdits(data []byte) ([]byte, Faults) {
 	slices.SortFunc(in.edits, func(a, b edit) int {
 		return cmp.Or(b.node.Line-a.node.Line, b.node.Column-a.node.Column)
 	})
@@ -98,7 +98,7 @@ func (in *inliner) apply(data []byte) ([]byte, Faults) {
 	var unplaced Faults
 	lines := yamlsyntax.Lines(data)
 	for _, e := range in.edits {
-		start, length, ok := place(lines, e.node)
+		start, length, ok := scalarRange(lines, e.node)
 		if !ok {
 			unplaced = append(unplaced, Fault{File: in.name, Line: e.node.Line, Column: e.node.Column, Path: e.path,
 				Message: "write the name of the file plainly or in quotes, on one line"})
@@ -110,9 +110,9 @@ func (in *inliner) apply(data []byte) ([]byte, Faults) {
 	return bytes.Join(lines, nil), unplaced
 }
 
-// place finds a scalar's byte range in its line. The YAML parser counts columns in characters, and
+// scalarRange finds a scalar's byte range in its line. The YAML parser counts columns in characters, and
 // a quoted scalar starts at its quote.
-func place(lines [][]byte, n *yaml.Node) (start, length int, ok bool) {
+func scalarRange(lines [][]byte, n *yaml.Node) (start, length int, ok bool) {
 	if n.Line < 1 || n.Line > len(lines) {
 		return 0, 0, false
 	}

@@ -23,7 +23,7 @@ func (s *Spec) NeedsEthNames(g *Guest) bool {
 	if s.CannotRename(g) {
 		return false
 	}
-	if stated := s.statedInterfaces(g); ethName.MatchString(stated) || imageName.MatchString(stated) {
+	if stated := s.explicitInterfaces(g); ethName.MatchString(stated) || imageName.MatchString(stated) {
 		return ethName.MatchString(stated)
 	}
 	texts := append([]string{g.CloudInit}, g.Verify...)
@@ -39,8 +39,8 @@ func (s *Spec) CannotRename(g *Guest) bool {
 	return image != nil && failsToRename.MatchString(image.URL)
 }
 
-// statedInterfaces returns a text with the interfaces that the Spec names for flannel and kube-vip in a guest.
-func (s *Spec) statedInterfaces(g *Guest) (names string) {
+// explicitInterfaces returns a text with the interfaces that the Spec names for flannel and kube-vip in a guest.
+func (s *Spec) explicitInterfaces(g *Guest) (names string) {
 	if g.K3s == nil || s.K3s == nil {
 		return ""
 	}
@@ -55,8 +55,8 @@ func (s *Spec) statedInterfaces(g *Guest) (names string) {
 
 // warnOfInterfaceName warns of an interface that a guest will not have.
 func (c *guestChecker) warnOfInterfaceName(e guestEntry) {
-	if name := ethName.FindString(c.spec.statedInterfaces(e.guest)); name != "" && c.spec.CannotRename(e.guest) {
-		c.warn(e.at("image", "k3s"), "guests."+e.guest.Name,
+	if name := ethName.FindString(c.spec.explicitInterfaces(e.guest)); name != "" && c.spec.CannotRename(e.guest) {
+		c.warn(e.nodeAt("image", "k3s"), "guests."+e.guest.Name,
 			"image %s has no interface %s; remove flannel-iface and k3s.endpoint.interface, or use the image's interface name, such as ens18", e.guest.Image, name)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestASpecThatNamesEth0KeepsThatName(t *testing.T) {
+func TestSpecThatNamesEth0KeepsThatName(t *testing.T) {
 	const manifest = "manifests: {l2: '{apiVersion: v1, kind: ConfigMap, metadata: {name: l2}, data: {interface: eth1}}'}"
 	for lines, want := range map[string]bool{
 		"region: home":                                 false,
@@ -21,7 +21,7 @@ func TestASpecThatNamesEth0KeepsThatName(t *testing.T) {
 	}
 }
 
-func TestAnImageThatCannotHaveEth0IsNamed(t *testing.T) {
+func TestImageThatCannotHaveEth0IsNamed(t *testing.T) {
 	s, err := Parse("homelab.yaml", []byte(`apiVersion: homelab/v1
 name: home
 k3s: {config: {flannel-iface: eth0}}

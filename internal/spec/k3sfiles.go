@@ -24,46 +24,46 @@ var envPattern = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 // readK3sFiles reads the k3s settings that are written to separate files.
 func readK3sFiles(m *mapping, c *K3s) {
 	if n := m.value("registries"); n != nil {
-		readRegistries(m.r, n, m.at("registries"), c)
+		readRegistries(m.r, n, m.pathOf("registries"), c)
 	}
 
 	if n := m.value("env"); n != nil {
-		env := m.r.mapping(n, m.at("env"))
+		env := m.r.readMapping(n, m.pathOf("env"))
 		c.Env = map[string]string{}
 		for _, key := range env.order {
 			at := env.by[key]
-			value, ok := m.r.scalar(at.value, env.at(key))
+			value, ok := m.r.readScalar(at.value, env.pathOf(key))
 			reason, owned := k3s.OwnedVariable(key)
 			switch u, err := url.Parse(value); {
 			case !ok:
 			case !envPattern.MatchString(key):
-				m.r.fault(at.key, env.at(key), "is not a valid variable name")
+				m.r.addFault(at.key, env.pathOf(key), "is not a valid variable name")
 			case owned:
-				m.r.fault(at.key, env.at(key), "%s", reason)
+				m.r.addFault(at.key, env.pathOf(key), "%s", reason)
 			case err == nil && u.User != nil:
-				m.r.fault(at.value, env.at(key), "contains a password, which others could read in the stored Spec")
+				m.r.addFault(at.value, env.pathOf(key), "contains a password, which others could read in the stored Spec")
 			case strings.ContainsAny(value, "\n\r"):
-				m.r.fault(at.value, env.at(key), "must be a single line")
+				m.r.addFault(at.value, env.pathOf(key), "must be a single line")
 			}
-			warnOfPlaceholder(m.r, at.value, env.at(key))
+			warnOfPlaceholder(m.r, at.value, env.pathOf(key))
 			c.Env[key] = value
 		}
 	}
 
 	if n := m.value("manifests"); n != nil {
-		readManifests(m.r, n, m.at("manifests"), c)
+		readManifests(m.r, n, m.pathOf("manifests"), c)
 	}
 }
 
 // readK3sReleases reads the address of a mirror of k3s's releases. It must be https, because the checksums come from there.
 func readK3sReleases(r *reader, n *yaml.Node, at string) string {
-	s, ok := r.text(n, at)
+	s, ok := r.readText(n, at)
 	switch {
 	case !ok:
-	case !strings.HasPrefix(s, "https://") || badURL(s) != "" || strings.ContainsAny(s, "?#"):
-		r.fault(n, at, "%s is not the https address of a folder (e.g. %s)", showURL(s), k3s.OfficialReleases)
+	case !strings.HasPrefix(s, "https://") || whyBadURL(s) != "" || strings.ContainsAny(s, "?#"):
+		r.addFault(n, at, "%s is not the https address of a folder (e.g. %s)", showURL(s), k3s.OfficialReleases)
 	case hasUser(s):
-		r.fault(n, at, "%s contains a password, which others could read in the stored Spec", showURL(s))
+		r.addFault(n, at, "%s contains a password, which others could read in the stored Spec", showURL(s))
 	default:
 		return strings.TrimSuffix(strings.TrimRight(s, "/"), "/download")
 	}
@@ -84,7 +84,7 @@ func readK3sImages(r *reader, n *yaml.Node, at string, c *K3s) {
 		if item.Value == fromRelease {
 			c.Source.ReleaseImages = true
 			if i > 0 {
-				r.fault(item, index(at, i), "%s must be the first entry, which is k3s's own archive", fromRelease)
+				r.addFault(item, indexPath(at, i), "%s must be the first entry, which is k3s's own archive", fromRelease)
 			}
 			continue
 		}
@@ -92,7 +92,7 @@ func readK3sImages(r *reader, n *yaml.Node, at string, c *K3s) {
 		case i == 0:
 			c.Source.Images = from
 		case from != "" && !imagePattern.MatchString(path.Base(from)):
-			r.fault(item, index(at, i), "%s is not a valid name for an archive of images (e.g. kube-vip.tar.zst)", show(path.Base(from)))
+			r.addFault(item, indexPath(at, i), "%s is not a valid name for an archive of images (e.g. kube-vip.tar.zst)", showValue(path.Base(from)))
 		default:
 			c.Images = append(c.Images, from)
 		}
@@ -105,31 +105,31 @@ var imagePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*\.(tar(\.(gz|z
 // servers share.
 func readEndpoint(r *reader, n *yaml.Node, at string, c *K3s) {
 	if n.Kind == yaml.MappingNode {
-		m := r.mapping(n, at)
-		if s, ok := m.text("vip"); ok {
+		m := r.readMapping(n, at)
+		if s, ok := m.readText("vip"); ok {
 			vip, err := netip.ParseAddr(s)
 			ofOneMachine := vip.IsGlobalUnicast() || vip.IsLoopback()
 			if err != nil || vip.Zone() != "" || !ofOneMachine {
-				m.fault("vip", "%s is not an IP address", show(s))
+				m.addFault("vip", "%s is not an IP address", showValue(s))
 			}
 			c.VIP = vip
 			c.Endpoint = s
-			r.nodes[m.at("vip")] = m.by["vip"].value
+			r.nodes[m.pathOf("vip")] = m.by["vip"].value
 		} else if !m.has("vip") {
-			m.missing(n, "vip", ", a free address in the network of the servers")
+			m.reportMissing(n, "vip", ", a free address in the network of the servers")
 		}
 
-		if s, ok := m.text("interface"); ok {
+		if s, ok := m.readText("interface"); ok {
 			c.Interface = s
 			if !interfacePattern.MatchString(s) {
-				m.fault("interface", "%s is not a valid interface name", show(s))
+				m.addFault("interface", "%s is not a valid interface name", showValue(s))
 			}
 		}
 		m.reportUnknownKeys()
 		return
 	}
 
-	if s, ok := r.scalar(n, at); ok {
+	if s, ok := r.readScalar(n, at); ok {
 		c.Endpoint = s
 		if isAddress(s) {
 			return
@@ -137,7 +137,7 @@ func readEndpoint(r *reader, n *yaml.Node, at string, c *K3s) {
 		c.Endpoint = endpointHost(s)
 		isHostName := hostPattern.MatchString(c.Endpoint) && len(c.Endpoint) <= 253
 		if !isAddress(c.Endpoint) && !isHostName {
-			r.fault(n, at, "%s is neither an IP address nor a host name; the port is always 6443", show(s))
+			r.addFault(n, at, "%s is neither an IP address nor a host name; the port is always 6443", showValue(s))
 		}
 	}
 }
@@ -158,25 +158,25 @@ var interfacePattern = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,15}$`)
 // readRegistries reads the content of registries.yaml, or its path on the hosts.
 func readRegistries(r *reader, n *yaml.Node, at string, c *K3s) {
 	if n.Kind == yaml.ScalarNode {
-		if s, ok := r.text(n, at); ok {
+		if s, ok := r.readText(n, at); ok {
 			c.RegistriesFile = s
 			if !strings.HasPrefix(s, "/") {
-				r.fault(n, at, "%s is neither a mapping (mirrors, configs) nor an absolute path on the hosts", show(s))
+				r.addFault(n, at, "%s is neither a mapping (mirrors, configs) nor an absolute path on the hosts", showValue(s))
 			}
 		}
 		return
 	}
 
-	m := r.mapping(n, at)
+	m := r.readMapping(n, at)
 	m.value("mirrors")
 	if configs := m.value("configs"); configs != nil {
-		refuseSecrets(r, configs, m.at("configs"))
+		refuseSecrets(r, configs, m.pathOf("configs"))
 	}
 	m.reportUnknownKeys()
 
 	text, err := yaml.Marshal(n)
 	if err != nil {
-		r.fault(n, at, "cannot be written as YAML")
+		r.addFault(n, at, "cannot be written as YAML")
 	}
 	c.Registries = string(text)
 }
@@ -189,9 +189,9 @@ func refuseSecrets(r *reader, n *yaml.Node, at string) {
 	for _, e := range entries(n) {
 		switch e.key.Value {
 		case "password", "token", "identity_token", "auth_token":
-			r.fault(e.key, join(at, e.key.Value), "is a secret, which others could read in the stored Spec; put registries.yaml on each host, and set k3s.registries to its path")
+			r.addFault(e.key, joinPath(at, e.key.Value), "is a secret, which others could read in the stored Spec; put registries.yaml on each host, and set k3s.registries to its path")
 		default:
-			refuseSecrets(r, e.value, join(at, e.key.Value))
+			refuseSecrets(r, e.value, joinPath(at, e.key.Value))
 		}
 	}
 }

@@ -42,11 +42,11 @@ type Key struct {
 var Keys = []Key{
 	{Path: "apiVersion", Form: oneOf(APIVersion).required(), What: "version of the Spec format"},
 	{
-		Path: "name", Form: text("name", "home", labelPattern).required(), What: "name of the Spec",
+		Path: "name", Form: textForm("name", "home", labelPattern).required(), What: "name of the Spec",
 		Change: Fixed, How: "a new name creates a second Spec, after confirmation. To rename a Spec, use `was`",
 	},
 	{
-		Path: "was", Form: text("name", "lab", labelPattern),
+		Path: "was", Form: textForm("name", "lab", labelPattern),
 		What: "previous name, to rename the Spec", Change: Live,
 		How: "the Spec keeps its guests and its cluster",
 	},
@@ -68,20 +68,20 @@ var Keys = []Key{
 		What: "[automatic package updates](maintenance.md#maintenance-window) for guests",
 	},
 	{
-		Path: "updates.window", Form: text("days, time and time zone", window.Example, nil).required(),
+		Path: "updates.window", Form: textForm("days, time and time zone", window.Example, nil).required(),
 		What:   "maintenance window in which a guest's update may start. Write the days as `daily`, `sat,sun` or `mon-fri`",
 		Change: Live,
 	},
 
 	{Path: "networks", Form: section.byName(), What: "logical networks"},
 	{
-		Path: "networks.*.subnet", Form: text("subnet", "192.0.2.0/24", subnetForm),
+		Path: "networks.*.subnet", Form: textForm("subnet", "192.0.2.0/24", subnetForm),
 		What:   "subnet in CIDR notation. By default, [detected from the hosts](assigned-values.md#what-comes-from-the-hosts)",
 		Change: Restart, How: "guests with an assigned address get a new one in the new subnet",
 	},
 	{
 		Path:   "networks.*.range",
-		Form:   orList(text("addresses", "192.0.2.20-192.0.2.49", addressRangeForm)),
+		Form:   orList(textForm("addresses", "192.0.2.20-192.0.2.49", addressRangeForm)),
 		What:   "[addresses to assign](assigned-values.md#addresses) to guests without an `ip`: a range, a CIDR, or a list",
 		Change: Live, How: "for new guests",
 	},
@@ -91,12 +91,12 @@ var Keys = []Key{
 		How: "removing all DNS servers takes effect only when the guest is recreated",
 	},
 	{
-		Path: "networks.*.search", Form: text("domain", "home.example.org", nil).list(),
+		Path: "networks.*.search", Form: textForm("domain", "home.example.org", nil).list(),
 		What: "DNS search domains", Change: Live,
 	},
-	{Path: "networks.*.vlan", Form: number(1, 4094), What: "VLAN tag", Change: Live},
+	{Path: "networks.*.vlan", Form: numberForm(1, 4094), What: "VLAN tag", Change: Live},
 	{
-		Path: "networks.*.mtu", Form: number(BridgeMTU, 65520),
+		Path: "networks.*.mtu", Form: numberForm(BridgeMTU, 65520),
 		What: "MTU in bytes: at least 576, or `1` to use the bridge's MTU", Change: Restart,
 	},
 
@@ -110,26 +110,26 @@ var Keys = []Key{
 		What: "`false` skips the host and its guests", Change: Live,
 	},
 	{
-		Path: "hosts.*.bridges", Form: text("bridge", "vmbr0", bridgePattern).byName(),
+		Path: "hosts.*.bridges", Form: textForm("bridge", "vmbr0", bridgePattern).byName(),
 		What: "the bridge for each network", Change: Live,
 	},
 	{
-		Path: "hosts.*.storage", Form: text("storage", "local-zfs", storagePattern).byName(),
+		Path: "hosts.*.storage", Form: textForm("storage", "local-zfs", storagePattern).byName(),
 		What:   "the Proxmox storage for each purpose: `disks`, `images`, `snippets`, `iso`, or a name that you define",
 		Change: Live, How: "for new disks. Existing disks are not moved",
 	},
 	{Path: "hosts.*.reserve", Form: section, What: "resources reserved for the host"},
 	{
-		Path: "hosts.*.reserve.memory", Form: size("2GiB"),
+		Path: "hosts.*.reserve.memory", Form: sizeForm("2GiB"),
 		What: "reserved memory. Defaults to [1.5 GiB plus the ZFS cache](assigned-values.md#capacity)", Change: Live,
 		How: "for new guests",
 	},
-	{Path: "hosts.*.reserve.cpus", Form: number(0, 4096), What: "reserved CPUs", Change: Live, How: "for new guests"},
+	{Path: "hosts.*.reserve.cpus", Form: numberForm(0, 4096), What: "reserved CPUs", Change: Live, How: "for new guests"},
 	{Path: "hosts.*.limits", Form: section, What: "limits on this host"},
-	{Path: "hosts.*.limits.cpus", Form: number(1, 4096), What: "maximum number of CPUs per guest", Change: Live, How: "for new guests"},
-	{Path: "hosts.*.limits.images", Form: text("rate", "50MiB/s", ratePattern), What: "bandwidth limit for image transfers", Change: Live},
+	{Path: "hosts.*.limits.cpus", Form: numberForm(1, 4096), What: "maximum number of CPUs per guest", Change: Live, How: "for new guests"},
+	{Path: "hosts.*.limits.images", Form: textForm("rate", "50MiB/s", ratePattern), What: "bandwidth limit for image transfers", Change: Live},
 	{
-		Path: "hosts.*.limits.newGuests", Form: number(1, 4096),
+		Path: "hosts.*.limits.newGuests", Form: numberForm(1, 4096),
 		What:   "maximum number of new guests that are being created or booting at the same time. Defaults to 5 per CPU, of which 2 can be in creation",
 		Change: Live,
 	},
@@ -145,12 +145,12 @@ var Keys = []Key{
 		How: "for new guests. Update existing guests with `hlctl guests recreate --outdated`",
 	},
 	{
-		Path: "images.*.template", Form: number(minVMID, maxVMID),
+		Path: "images.*.template", Form: numberForm(minVMID, maxVMID),
 		What:   "VMID of [your own Proxmox template](guests.md#an-image-from-your-own-template), whose disk is copied",
 		Change: Live, How: "for new guests. Update existing guests with `hlctl guests recreate --outdated`",
 	},
 	{
-		Path: "images.*.host", Form: text("key of `hosts`", "pve1", nil),
+		Path: "images.*.host", Form: textForm("key of `hosts`", "pve1", nil),
 		What: "host of the template, if several hosts have a template with that VMID", Change: Live,
 		How: "for new guests. Update existing guests with `hlctl guests recreate --outdated`",
 	},
@@ -160,44 +160,44 @@ var Keys = []Key{
 		Change: Live, How: "for new guests. Update existing guests with `hlctl guests recreate --outdated`",
 	},
 	{
-		Path: "images.*.sha256", Form: digest(64), What: "checksum of the file", Change: Live,
+		Path: "images.*.sha256", Form: digestForm(64), What: "checksum of the file", Change: Live,
 		How: "for new guests. Update existing guests with `hlctl guests recreate --outdated`",
 	},
 	{
-		Path: "images.*.sha512", Form: digest(128), What: "checksum of the file", Change: Live,
+		Path: "images.*.sha512", Form: digestForm(128), What: "checksum of the file", Change: Live,
 		How: "for new guests. Update existing guests with `hlctl guests recreate --outdated`",
 	},
 
 	{Path: "defaults", Form: section, What: "default settings for all guests"},
 	{Path: "guests", Form: section.byName(), What: "VMs"},
 	{
-		Path: "guests.*.count", Form: number(0, maxCount),
+		Path: "guests.*.count", Form: numberForm(0, maxCount),
 		What: "number of guests in a [node pool](assigned-values.md#counts), named NAME-1, NAME-2 and so on", Change: Live,
 		How: "lowering the count deletes the guests with the highest numbers",
 	},
 	{
-		Path: "guests.*.host", Form: text("key of `hosts`", "pve1", nil),
+		Path: "guests.*.host", Form: textForm("key of `hosts`", "pve1", nil),
 		What: "host that runs the VM. By default, [assigned automatically](assigned-values.md#placement)", Change: Live,
 		How: "the VM is migrated if possible. Otherwise, a node without data is recreated on the new host",
 	},
 	{
-		Path: "guests.*.hosts", Form: text("key of `hosts`", "pve1", nil).list(),
+		Path: "guests.*.hosts", Form: textForm("key of `hosts`", "pve1", nil).list(),
 		What: "hosts on which the guest may be placed", Change: Live,
 		How: "the guest moves if its host is removed from the list",
 	},
 	{
-		Path: "guests.*.was", Form: text("name", "k3s-1", nil),
+		Path: "guests.*.was", Form: textForm("name", "k3s-1", nil),
 		What: "previous name, to rename the guest", Change: Live,
 		How: "the VM and its placeholder VMs are renamed. The node name changes only when the guest is recreated",
 	},
 	{
-		Path: "guests.*.vmid", Form: number(minVMID, maxVMID),
+		Path: "guests.*.vmid", Form: numberForm(minVMID, maxVMID),
 		What: "Proxmox VMID. Defaults to the next free VMID in `vmids`", Change: Fixed,
 		How: "a VM keeps its VMID",
 	},
 	{
 		Path: "guests.*.image",
-		Form: text("key of `images`, or a known name", "debian-13", nil).withDefault(DefaultImage),
+		Form: textForm("key of `images`, or a known name", "debian-13", nil).withDefault(DefaultImage),
 		What: "image for the system disk", Change: Recreate,
 	},
 	{
@@ -206,40 +206,40 @@ var Keys = []Key{
 		What: "how the system disk is cloned from a template", Change: Live, How: "for new guests",
 	},
 	{
-		Path: "guests.*.cdrom", Form: text("key of `images`", "tools", nil), What: "ISO file in the CD-ROM drive",
+		Path: "guests.*.cdrom", Form: textForm("key of `images`", "tools", nil), What: "ISO file in the CD-ROM drive",
 		Change: Recreate,
 	},
 	{
-		Path: "guests.*.user", Form: text("name", "debian", userPattern).withDefault("ubuntu"),
+		Path: "guests.*.user", Form: textForm("name", "debian", userPattern).withDefault("ubuntu"),
 		What: "login user. Each built-in image has its own default", Change: Recreate,
 	},
 	{
-		Path: "guests.*.sshKeys", Form: text("public key or file", "~/.ssh/id_ed25519.pub", nil).list(),
+		Path: "guests.*.sshKeys", Form: textForm("public key or file", "~/.ssh/id_ed25519.pub", nil).list(),
 		What: "authorized SSH keys. Defaults to your keys in `~/.ssh` or in your SSH agent", Change: Live,
 		How: "keys that were added inside the guest are kept",
 	},
 	{
-		Path: "guests.*.cloudInit", Form: orKeys(text("file", "./nfs.yaml", nil)),
+		Path: "guests.*.cloudInit", Form: orKeys(textForm("file", "./nfs.yaml", nil)),
 		What:   "additional user-data: cloud-init keys such as `packages` and `write_files`, or a file that contains them",
 		Change: Recreate, How: "added packages are installed live",
 	},
 	{
-		Path: "guests.*.networks", Form: text("key of `networks`", "lan", nil).list(),
+		Path: "guests.*.networks", Form: textForm("key of `networks`", "lan", nil).list(),
 		What:   "network interfaces, each a network name or a mapping with the keys below. The cluster uses the first interface. Optional if the Spec has only one network",
 		Change: Live, How: "to remove an interface or change its bridge. Adding an interface requires a restart. MAC addresses are kept",
 	},
 	{
-		Path: "guests.*.networks[].network", Form: text("key of `networks`", "lan", nil).required(),
+		Path: "guests.*.networks[].network", Form: textForm("key of `networks`", "lan", nil).required(),
 		What: "network to connect to", Change: Live,
 	},
 	{
 		Path: "guests.*.networks[].ip",
-		Form: text("address", "192.0.2.11/24", nicForm).withDefault("dhcp"),
+		Form: textForm("address", "192.0.2.11/24", nicForm).withDefault("dhcp"),
 		What: "IP address. By default, assigned from the network's `range`, if there is one", Change: Restart,
 		How: "k3s is reconfigured for the new address",
 	},
 	{
-		Path: "guests.*.networks[].mac", Form: text("MAC", "BC:24:11:00:00:01", nil),
+		Path: "guests.*.networks[].mac", Form: textForm("MAC", "BC:24:11:00:00:01", nil),
 		What: "MAC address. By default, generated once", Change: Recreate,
 	},
 	{
@@ -248,21 +248,21 @@ var Keys = []Key{
 		How: "`firewall`, `link_down`, `rate` and `trunks` are live",
 	},
 	{
-		Path: "guests.*.cpus", Form: number(1, 4096).withDefault(strconv.Itoa(DefaultCPUs)),
+		Path: "guests.*.cpus", Form: numberForm(1, 4096).withDefault(strconv.Itoa(DefaultCPUs)),
 		What: "virtual CPUs", Change: Restart,
 	},
 	{
 		Path:   "guests.*.memory",
-		Form:   text("size or share", "4GiB", memoryForm).withDefault(FormatSize(DefaultMemory)),
+		Form:   textForm("size or share", "4GiB", memoryForm).withDefault(FormatSize(DefaultMemory)),
 		What:   "memory size, or a share of the host's free memory such as `30%`. The host must have that much memory free, or be able to reclaim it through `balloon`",
 		Change: Restart, How: "a percentage is calculated only when the VM is created",
 	},
 	{
-		Path: "guests.*.disk", Form: size("50GiB").withDefault(FormatSize(DefaultDisk)),
+		Path: "guests.*.disk", Form: sizeForm("50GiB").withDefault(FormatSize(DefaultDisk)),
 		What: "size of the system disk, or a mapping with the keys below", Change: Live,
 	},
 	{
-		Path: "guests.*.disk.size", Form: size("50GiB").required(), What: "size", Change: Live,
+		Path: "guests.*.disk.size", Form: sizeForm("50GiB").required(), What: "size", Change: Live,
 		How: "a disk can grow, but cannot shrink",
 	},
 	{
@@ -279,20 +279,20 @@ var Keys = []Key{
 		How:    "removing a disk requires a restart. A placeholder VM retains the disk until you add it to the Spec again",
 	},
 	{
-		Path: "guests.*.dataDisks[].slot", Form: text("`scsi1` to `scsi30`", "scsi1", slotPattern),
+		Path: "guests.*.dataDisks[].slot", Form: textForm("`scsi1` to `scsi30`", "scsi1", slotPattern),
 		What: "SCSI slot. Defaults to the next free slot", Change: Live,
 	},
 	{
 		Path: "guests.*.dataDisks[].storage",
-		Form: text("key of the host's `storage`", "disks", nil).withDefault("disks"), What: "storage for the disk",
+		Form: textForm("key of the host's `storage`", "disks", nil).withDefault("disks"), What: "storage for the disk",
 		Change: Fixed, How: "move the disk in Proxmox, then update the Spec",
 	},
 	{
-		Path: "guests.*.dataDisks[].size", Form: size("200GiB").required(), What: "size", Change: Live,
+		Path: "guests.*.dataDisks[].size", Form: sizeForm("200GiB").required(), What: "size", Change: Live,
 		How: "a disk can grow, but cannot shrink",
 	},
 	{
-		Path: "guests.*.dataDisks[].mount", Form: text("folder", "/var/lib/longhorn", nil),
+		Path: "guests.*.dataDisks[].mount", Form: textForm("folder", "/var/lib/longhorn", nil),
 		What:   "mount point in the guest, mounted before k3s starts. An empty disk is formatted first",
 		Change: Live, How: "the data stays on the disk",
 	},
@@ -308,35 +308,35 @@ var Keys = []Key{
 		Path: "guests.*.firmware", Form: oneOf(FirmwareSeaBIOS, FirmwareOVMF).withDefault("seabios"),
 		What: "VM firmware. Use `ovmf` for UEFI", Change: Recreate,
 	},
-	{Path: "guests.*.machine", Form: text("type", "q35", nil), What: "machine type, in `qm` syntax", Change: Restart},
+	{Path: "guests.*.machine", Form: textForm("type", "q35", nil), What: "machine type, in `qm` syntax", Change: Restart},
 	{
-		Path: "guests.*.pci", Form: text("device", "0000:01:00.0", nil).list(),
+		Path: "guests.*.pci", Form: textForm("device", "0000:01:00.0", nil).list(),
 		What: "PCI devices for passthrough, in `qm` syntax", Change: Restart,
 	},
 	{
-		Path: "guests.*.usb", Form: text("device", "18d1:9302", nil).list(),
+		Path: "guests.*.usb", Form: textForm("device", "18d1:9302", nil).list(),
 		What: "USB devices for passthrough, in `qm` syntax. They do not have to be plugged in", Change: Live,
 	},
 	{
-		Path: "guests.*.hookscript", Form: text("snippet", "local:snippets/NAME", hookPattern),
+		Path: "guests.*.hookscript", Form: textForm("snippet", "local:snippets/NAME", hookPattern),
 		What: "script that Proxmox runs when the VM starts and stops", Change: Live,
 	},
 	{
-		Path: "guests.*.startup", Form: text("`qm` syntax", "order=1,up=30", nil),
+		Path: "guests.*.startup", Form: textForm("`qm` syntax", "order=1,up=30", nil),
 		What: "start and shutdown order on the host, as text or as a mapping with the keys below", Change: Live,
 	},
-	{Path: "guests.*.startup.order", Form: orNothing(number(0, 100000)), What: "guests with a lower number start first", Change: Live},
+	{Path: "guests.*.startup.order", Form: orNothing(numberForm(0, 100000)), What: "guests with a lower number start first", Change: Live},
 	{
-		Path: "guests.*.startup.up", Form: orNothing(number(0, 86400)),
+		Path: "guests.*.startup.up", Form: orNothing(numberForm(0, 86400)),
 		What: "delay before the next guest starts, in seconds", Change: Live,
 	},
 	{
-		Path: "guests.*.startup.down", Form: orNothing(number(0, 86400)),
+		Path: "guests.*.startup.down", Form: orNothing(numberForm(0, 86400)),
 		What: "shutdown timeout, in seconds", Change: Live,
 	},
-	{Path: "guests.*.tags", Form: text("tag", "gpu", nil).list(), What: "Proxmox tags", Change: Live},
+	{Path: "guests.*.tags", Form: textForm("tag", "gpu", nil).list(), What: "Proxmox tags", Change: Live},
 	{
-		Path: "guests.*.pool", Form: orNothing(text("name", "nightly", poolPattern)),
+		Path: "guests.*.pool", Form: orNothing(textForm("name", "nightly", poolPattern)),
 		What:   "existing Proxmox resource pool, for example to select VMs in a backup job",
 		Change: Live,
 	},
@@ -347,7 +347,7 @@ var Keys = []Key{
 		How:    "except for options that Proxmox applies to a running VM. Restricting `hotplug` can make changes to disks, interfaces and `usb` require a restart",
 	},
 	{
-		Path: "guests.*.verify", Form: text("command", "test -e /dev/dri", nil).list(),
+		Path: "guests.*.verify", Form: textForm("command", "test -e /dev/dri", nil).list(),
 		What:   "health checks: commands that must succeed in the guest, before the next guest is interrupted",
 		Change: Live,
 	},
@@ -370,35 +370,35 @@ var Keys = []Key{
 		Change: Live,
 	},
 	{
-		Path: "guests.*.keep", Form: period("12h").withDefault("7d"),
+		Path: "guests.*.keep", Form: durationForm("12h").withDefault("7d"),
 		What:   "how long the old system disk is retained after the guest is recreated or deleted. `0` deletes the disk immediately",
 		Change: Live, How: "from the next recreation or deletion",
 	},
 	{Path: "guests.*.timeouts", Form: section, What: "timeouts and waiting periods"},
-	{Path: "guests.*.timeouts.boot", Form: period("3m").withDefault("5m"), What: "how long to wait for the guest to respond after it starts", Change: Live},
+	{Path: "guests.*.timeouts.boot", Form: durationForm("3m").withDefault("5m"), What: "how long to wait for the guest to respond after it starts", Change: Live},
 	{
-		Path: "guests.*.timeouts.cloudInit", Form: period("20m").withDefault("10m"),
+		Path: "guests.*.timeouts.cloudInit", Form: durationForm("20m").withDefault("10m"),
 		What: "how long to wait for cloud-init to finish", Change: Live,
 	},
 	{
-		Path: "guests.*.timeouts.join", Form: period("20m").withDefault("10m"),
+		Path: "guests.*.timeouts.join", Form: durationForm("20m").withDefault("10m"),
 		What: "how long to wait for the node to join the cluster", Change: Live,
 	},
 	{
-		Path: "guests.*.timeouts.unwellAfter", Form: period("2m").withDefault("60s"),
+		Path: "guests.*.timeouts.unwellAfter", Form: durationForm("2m").withDefault("60s"),
 		What: "how long a guest can be unresponsive before it is considered unhealthy", Change: Live,
 	},
 	{
-		Path: "guests.*.timeouts.soak", Form: period("1m").withDefault("30s"),
+		Path: "guests.*.timeouts.soak", Form: durationForm("1m").withDefault("30s"),
 		What: "how long the guest must stay healthy before the next guest is changed", Change: Live,
 	},
 	{
-		Path: "guests.*.timeouts.drain", Form: period("10m").withDefault("60s"),
+		Path: "guests.*.timeouts.drain", Form: durationForm("10m").withDefault("60s"),
 		What:   "how long to wait for pods to be evicted. See [what happens after the timeout](workloads.md#budgets)",
 		Change: Live,
 	},
 	{
-		Path: "guests.*.timeouts.verify", Form: period("2h").withDefault("2m"),
+		Path: "guests.*.timeouts.verify", Form: durationForm("2h").withDefault("2m"),
 		What:   "how long to retry a failing `verify` or `k3s.verify` command, and to wait for a [failing workload](workloads.md#waiting-for-workloads)",
 		Change: Live,
 	},
@@ -408,7 +408,7 @@ var Keys = []Key{
 		What: "`server` runs the control plane and etcd. `agent` is a worker", Change: Recreate,
 	},
 	{
-		Path: "guests.*.k3s.name", Form: text("name", "k3s-1", labelPattern),
+		Path: "guests.*.k3s.name", Form: textForm("name", "k3s-1", labelPattern),
 		What: "node name. Defaults to the guest's name", Change: Recreate,
 	},
 	{
@@ -427,7 +427,7 @@ var Keys = []Key{
 	{Path: "k3s", Form: section, What: "cluster settings"},
 	{
 		Path: "k3s.version",
-		Form: text("version, minor version or channel", "v1.35.0+k3s1", versionForm).withDefault("stable"),
+		Form: textForm("version, minor version or channel", "v1.35.0+k3s1", versionForm).withDefault("stable"),
 		What: "k3s release. A minor version or a channel is resolved once", Change: Live,
 		How: "nodes are upgraded one at a time, servers first. A downgrade is refused",
 	},
@@ -443,21 +443,21 @@ var Keys = []Key{
 		Change: Live,
 	},
 	{
-		Path: "k3s.verify", Form: text("command", "k3s kubectl get --raw /readyz", nil).list(),
+		Path: "k3s.verify", Form: textForm("command", "k3s kubectl get --raw /readyz", nil).list(),
 		What:   "health checks: commands that must succeed on a server, [before and after](maintenance.md#health-checks-in-a-rolling-update) a working node is interrupted",
 		Change: Live,
 	},
 	{Path: "k3s.existing", Form: section, What: "joins the guests to a cluster that homelab did not create"},
 	{
-		Path: "k3s.existing.server", Form: text("login", "ubuntu@192.0.2.10", loginForm).required(),
+		Path: "k3s.existing.server", Form: textForm("login", "ubuntu@192.0.2.10", loginForm).required(),
 		What: "SSH login for a server of that cluster", Change: Fixed, How: "a Spec cannot switch to another cluster",
 	},
 	{
-		Path: "k3s.existing.hostKey", Form: text("key", "ssh-ed25519 AAAA...", nil).required(),
+		Path: "k3s.existing.hostKey", Form: textForm("key", "ssh-ed25519 AAAA...", nil).required(),
 		What: "public SSH host key of that server", Change: Live,
 	},
 	{
-		Path: "k3s.endpoint", Form: text("address or name", "k3s.example.org", nil),
+		Path: "k3s.endpoint", Form: textForm("address or name", "k3s.example.org", nil),
 		What: "a load balancer or a virtual IP for the control plane (`vip`)", Change: Live,
 		How: "k3s is restarted, one server at a time",
 	},
@@ -467,16 +467,16 @@ var Keys = []Key{
 		Change: Live,
 	},
 	{
-		Path: "k3s.endpoint.interface", Form: text("interface", "ens18", interfacePattern),
+		Path: "k3s.endpoint.interface", Form: textForm("interface", "ens18", interfacePattern),
 		What: "interface for the virtual IP. Defaults to the interface of the default route", Change: Live,
 	},
 	{
-		Path: "k3s.region", Form: text("name", "home", labelName),
+		Path: "k3s.region", Form: textForm("name", "home", labelName),
 		What:   "value of the label `topology.kubernetes.io/region` on all nodes. Also sets `topology.kubernetes.io/zone` to each node's host",
 		Change: Live, How: "the zone is updated when a guest moves",
 	},
 	{
-		Path: "k3s.registries", Form: text("path", "/etc/homelab/registries.yaml", nil),
+		Path: "k3s.registries", Form: textForm("path", "/etc/homelab/registries.yaml", nil),
 		What: "content of k3s's `registries.yaml`, or its path on the hosts. Use a path if the file contains passwords", Change: Live,
 		How: "k3s is restarted, one node at a time",
 	},
@@ -488,7 +488,7 @@ var Keys = []Key{
 		Change: Live, How: "k3s is restarted, one node at a time",
 	},
 	{
-		Path: "k3s.manifests", Form: orKeys(text("file or folder", "./manifests", nil)).list(),
+		Path: "k3s.manifests", Form: orKeys(textForm("file or folder", "./manifests", nil)).list(),
 		What: "manifest files and folders that k3s deploys automatically. Subfolders are included", Change: Live,
 		How: "objects removed from the files are deleted. Deleting an object that contains data requires `--destroy`",
 	},
@@ -535,35 +535,35 @@ var Keys = []Key{
 		What: "automatic etcd snapshots, each stored on two hosts",
 	},
 	{
-		Path: "k3s.snapshots.every", Form: period("1d").withDefault("12h"),
+		Path: "k3s.snapshots.every", Form: durationForm("1d").withDefault("12h"),
 		What: "interval between snapshots, at least `10m`. `0` disables them", Change: Live,
 	},
 	{
-		Path: "k3s.snapshots.keep", Form: number(1, 1000).withDefault("10"),
+		Path: "k3s.snapshots.keep", Form: numberForm(1, 1000).withDefault("10"),
 		What: "number of this cluster's snapshots to keep on each host. Named snapshots are not deleted", Change: Live,
 		How: "at the next snapshot",
 	},
 
 	{Path: "backups", Form: section, What: "off-site destinations for [backups of the fleet](backups.md)"},
 	{
-		Path: "backups.folder", Form: text("path on a host", "/mnt/pve/nas/homelab", hostPathPattern),
+		Path: "backups.folder", Form: textForm("path on a host", "/mnt/pve/nas/homelab", hostPathPattern),
 		What: "folder on a network share or a USB disk. It must contain the file `.homelab-backups`", Change: Live,
 		How: "existing backups are not moved",
 	},
 	{Path: "backups.s3", Form: section, What: "S3 bucket"},
 	{
 		Path: "backups.s3.url",
-		Form: text("server, bucket and folder", "https://s3.example.org/bucket/homelab", bucketPattern).required(),
+		Form: textForm("server, bucket and folder", "https://s3.example.org/bucket/homelab", bucketPattern).required(),
 		What: "URL of the bucket. The bucket name may be [part of the host name](backups.md#a-bucket)", Change: Live,
 		How: "existing backups are not moved",
 	},
 	{
 		Path: "backups.s3.credentials",
-		Form: text("path on a host", "/var/lib/homelab/s3.env", hostPathPattern).required(),
+		Form: textForm("path on a host", "/var/lib/homelab/s3.env", hostPathPattern).required(),
 		What: "file with the access keys, inside the host agent's `fileRoots`", Change: Live,
 	},
 	{
-		Path: "backups.keep", Form: number(1, 1000).withDefault("14"),
+		Path: "backups.keep", Form: numberForm(1, 1000).withDefault("14"),
 		What:   "each destination keeps this many recent backups, plus one backup per day for this many days",
 		Change: Live, How: "at the next backup",
 	},

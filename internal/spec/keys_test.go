@@ -51,13 +51,13 @@ updates: {}
 // TestEveryKeyHasItsRow: a key without a row would be missing in the reference, and
 // nobody would know what its change costs.
 func TestEveryKeyHasItsRow(t *testing.T) {
-	root, _, faults := document("x", []byte(everything))
+	root, _, faults := parseDocument("x", []byte(everything))
 	mustBeNone(t, "faults", faults)
 
 	asked := map[string]bool{}
 	p := newParser("x", root)
 	p.reader.asked = func(path string) { asked[keyPath(path)] = true }
-	p.top(root)
+	p.readTopLevel(root)
 	for _, of := range []string{"guests.*.k3s", "k3s", "k3s.servers", "k3s.agents"} { // the keys below are anybody's
 		delete(asked, of+".labels.*")
 		delete(asked, of+".config.*")
@@ -184,8 +184,8 @@ func valueCell(f Form) string {
 	return f.String() + "; default `" + f.Default + "`"
 }
 
-// TestTheReferenceIsCurrent: docs/reference/spec.md is written from the table of keys.
-func TestTheReferenceIsCurrent(t *testing.T) {
+// TestReferenceIsCurrent: docs/reference/spec.md is written from the table of keys.
+func TestReferenceIsCurrent(t *testing.T) {
 	const file = "../../docs/reference/spec.md"
 	var b strings.Builder
 	markdown := strings.NewReplacer("'", "`", "’", "'")
@@ -206,12 +206,12 @@ func TestTheReferenceIsCurrent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(b.String(), string(have)); diff != "" {
-		t.Errorf("docs/reference/spec.md is not current; write it with: go test ./internal/spec -run TheReference -update\n%s", diff)
+		t.Errorf("docs/reference/spec.md is not current; write it with: go test ./internal/spec -run ReferenceIsCurrent -update\n%s", diff)
 	}
 }
 
-// TestOptionsOfAGuestGoOverThoseOfDefaults, one by one.
-func TestOptionsOfAGuestGoOverThoseOfDefaults(t *testing.T) {
+// TestGuestOptionsOverrideDefaults, one by one.
+func TestGuestOptionsOverrideDefaults(t *testing.T) {
 	text := strings.Replace(string(exampleText(t)), "  onboot: true\n", "  onboot: true\n  options: {balloon: 2048, numa: true}\n", 1)
 	text = strings.Replace(text, "    vmid: 108\n", "    vmid: 108\n    options: {balloon: 0, cpu: \"x86-64-v2-AES,flags=+aes\"}\n", 1)
 	s, faults := Parse("homelab.yaml", []byte(text))

@@ -24,7 +24,7 @@ func warnOfFlag(r *reader, e entry, at string) {
 
 	name = strings.ReplaceAll(strings.TrimLeft(name, "-"), "_", "-")
 	longFlags := slices.DeleteFunc(slices.Clone(k3sFlags), func(flag string) bool { return len(flag) == 1 })
-	advice := hint(name, longFlags)
+	advice := didYouMean(name, longFlags)
 	if component := strings.TrimPrefix(name, "disable-"); slices.Contains(packaged, component) {
 		advice = " (did you mean disable: [" + component + "]?)"
 		if aNo.MatchString(e.value.Value) {
@@ -42,7 +42,7 @@ func warnOfPlaceholder(r *reader, value *yaml.Node, at string) {
 	}
 }
 
-// warnOfOverwritten warns of the files in a node's cloudInit that a key of k3s writes too.
+// warnOfOverwritten warns of the files in a node's inlineCloudInit that a key of k3s writes too.
 func (c *guestChecker) warnOfOverwritten(e guestEntry) {
 	data := e.cloudInit
 	if data.config == nil || e.guest.K3s == nil || c.spec.K3s == nil {

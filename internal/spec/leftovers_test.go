@@ -62,7 +62,7 @@ func TestDiscardTakesABoolean(t *testing.T) {
 	}
 }
 
-func TestAFolderLeavesOutOnlyWhatIsNoManifest(t *testing.T) {
+func TestFolderSkipsOnlyNonManifests(t *testing.T) {
 	const flux = "apiVersion: kustomize.toolkit.fluxcd.io/v1\nkind: Kustomization\nmetadata: {name: apps}\n"
 	for _, c := range []struct{ file, text, want string }{
 		{"m/kustomization.yaml", flux, "kustomize.toolkit.fluxcd.io"},
@@ -76,7 +76,7 @@ func TestAFolderLeavesOutOnlyWhatIsNoManifest(t *testing.T) {
 			}
 			return []string{c.file}, nil
 		}
-		inlined, _, warnings, faults := InlineFiles("homelab.yaml", []byte("k3s: {manifests: [m]}\n"), disk(map[string]string{c.file: c.text}), list)
+		inlined, _, warnings, faults := InlineFiles("homelab.yaml", []byte("k3s: {manifests: [m]}\n"), fakeFiles(map[string]string{c.file: c.text}), list)
 		if got := string(inlined) + slices.Concat(Faults(warnings), faults).String(); !strings.Contains(got, c.want) {
 			t.Errorf("want %q, got %q", c.want, got)
 		}

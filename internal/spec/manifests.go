@@ -28,18 +28,18 @@ func readManifests(r *reader, n *yaml.Node, at string, c *K3s) {
 	c.Manifests = map[string]string{}
 	total := 0
 	objects := map[k3s.ObjectID]firstObject{}
-	for i, item := range r.list(n, at) {
-		here := index(at, i)
+	for i, item := range r.readList(n, at) {
+		here := indexPath(at, i)
 		if item.Kind != yaml.MappingNode {
-			if name, ok := r.text(item, here); ok {
+			if name, ok := r.readText(item, here); ok {
 				c.ManifestFiles = append(c.ManifestFiles, name)
 			}
 			continue
 		}
 
-		m := r.mapping(item, here)
+		m := r.readMapping(item, here)
 		for _, name := range m.order {
-			text, ok := r.scalar(m.by[name].value, m.at(name))
+			text, ok := r.readScalar(m.by[name].value, m.pathOf(name))
 			_, twice := c.Manifests[name]
 			manifest, err := k3s.ReadManifest(text)
 			total += manifest.Bytes
@@ -47,23 +47,23 @@ func readManifests(r *reader, n *yaml.Node, at string, c *K3s) {
 			switch {
 			case !ok:
 			case total > k3s.MaxManifests || errors.Is(err, k3s.ErrManifestSize):
-				r.fault(m.by[name].key, m.at(name), "%s", k3s.ErrManifestSize)
+				r.addFault(m.by[name].key, m.pathOf(name), "%s", k3s.ErrManifestSize)
 				return
 			case twice:
-				r.fault(m.by[name].key, m.at(name), "another manifest has the same name")
+				r.addFault(m.by[name].key, m.pathOf(name), "another manifest has the same name")
 			case !manifestPattern.MatchString(name):
-				r.fault(m.by[name].key, m.at(name), "is not a valid name for a manifest (e.g. cert-manager)")
+				r.addFault(m.by[name].key, m.pathOf(name), "is not a valid name for a manifest (e.g. cert-manager)")
 			case name == vipManifest && c.VIP.IsValid():
-				r.fault(m.by[name].key, m.at(name), "this name is reserved for the manifest of k3s.endpoint.vip")
+				r.addFault(m.by[name].key, m.pathOf(name), "this name is reserved for the manifest of k3s.endpoint.vip")
 			case err != nil || manifest.Incomplete != nil:
-				m.fault(name, "%s", cmp.Or(err, manifest.Incomplete))
+				m.addFault(name, "%s", cmp.Or(err, manifest.Incomplete))
 			default:
-				if doubt := cmp.Or(manifest.Doubt, conflict(objects, name, manifest)); doubt != nil {
-					r.warn(&yaml.Node{Line: m.by[name].key.Line, Column: n.Column}, m.at(name), "%s", doubt) // inlining moves the key's column
+				if doubt := cmp.Or(manifest.Doubt, recordObjects(objects, name, manifest)); doubt != nil {
+					r.warn(&yaml.Node{Line: m.by[name].key.Line, Column: n.Column}, m.pathOf(name), "%s", doubt) // inlining moves the key's column
 				}
 			}
 
-			r.noteRivals(manifest)
+			r.noteConflictingAddons(manifest)
 			c.Manifests[name] = text
 		}
 	}
@@ -75,8 +75,8 @@ type firstObject struct {
 	digest   uint64
 }
 
-// conflict adds a manifest's objects to seen. It names one that was seen with other content, or returns nil.
-func conflict(seen map[k3s.ObjectID]firstObject, name string, m k3s.Manifest) (err error) {
+// recordObjects adds a manifest's objects to seen. It names one that was seen with other content, or returns nil.
+func recordObjects(seen map[k3s.ObjectID]firstObject, name string, m k3s.Manifest) (err error) {
 	for _, o := range m.Objects {
 		switch first, twice := seen[o.ID()]; {
 		case !twice:
@@ -123,12 +123,12 @@ type manifestEntry struct {
 	node      *yaml.Node
 	at        Fault
 	files     []manifestFile
-	leftOut   []string
+	skipped   []string
 	kustomize bool // it has a kustomization.yaml
 }
 
-// manifests replaces the file and folder names in k3s.manifests with the files' contents.
-func (in *inliner) manifests(root *yaml.Node) {
+// inlineManifests replaces the file and folder names in k3s.manifests with the files' contents.
+func (in *inliner) inlineManifests(root *yaml.Node) {
 	_, k := child(root, "k3s")
 	if k == nil {
 		return
@@ -151,7 +151,7 @@ func (in *inliner) manifests(root *yaml.Node) {
 		}
 
 		in.done[item] = true
-		e := &manifestEntry{node: item, at: Fault{File: in.name, Line: item.Line, Column: item.Column, Path: index("k3s.manifests", i)}}
+		e := &manifestEntry{node: item, at: Fault{File: in.name, Line: item.Line, Column: item.Column, Path: indexPath("k3s.manifests", i)}}
 		switch err := in.readEntry(e); {
 		case errors.Is(err, fs.ErrNotExist):
 			in.missing = append(in.missing, e.newFault("%s does not exist", item.Value))
@@ -170,8 +170,8 @@ func (in *inliner) manifests(root *yaml.Node) {
 
 // warnings says what k3s does not get from an entry.
 func (e *manifestEntry) warnings() (all []Fault) {
-	if len(e.leftOut) > 0 {
-		all = append(all, e.newFault("not deployed, because they are hidden or are not manifests: %s", strings.Join(e.leftOut, ", ")))
+	if len(e.skipped) > 0 {
+		all = append(all, e.newFault("not deployed, because they are hidden or are not manifests: %s", strings.Join(e.skipped, ", ")))
 	} else if len(e.files) == 0 {
 		all = append(all, e.newFault("%s is empty", e.node.Value))
 	}
@@ -238,7 +238,7 @@ func (in *inliner) readFolder(e *manifestEntry, names, folders []string) error {
 		inner, err := in.list(name)
 		switch {
 		case strings.HasPrefix(path.Base(name), "."):
-			e.leftOut = append(e.leftOut, name)
+			e.skipped = append(e.skipped, name)
 			err = nil
 		case err == nil && len(folders) == deepestFolder:
 			err = fmt.Errorf("%s: folders are nested more than %d levels deep; check for a symlink loop", name, deepestFolder)
@@ -248,7 +248,7 @@ func (in *inliner) readFolder(e *manifestEntry, names, folders []string) error {
 		case slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(path.Ext(name))):
 			err = in.readManifest(e, name, folders)
 		default:
-			e.leftOut = append(e.leftOut, name)
+			e.skipped = append(e.skipped, name)
 			err = nil
 		}
 		if err != nil {
@@ -273,13 +273,13 @@ func (in *inliner) readManifest(e *manifestEntry, name string, folders []string)
 
 	switch {
 	case template && name != e.node.Value && !strings.Contains(text, "apiVersion"):
-		e.leftOut = append(e.leftOut, name)
+		e.skipped = append(e.skipped, name)
 	case template:
 		return fmt.Errorf("%s: %w; if this is a Helm template, use the output of: helm template", name, err)
 	case err != nil:
 		return fmt.Errorf("%s: %w", name, err)
 	case len(m.Objects) == 0 && (name != e.node.Value || m.Incomplete == nil || kustomize), kustomize && isKustomize(m):
-		e.leftOut = append(e.leftOut, name)
+		e.skipped = append(e.skipped, name)
 		if kustomize {
 			e.kustomize = true
 		}

@@ -30,7 +30,7 @@ func TestManifestsAreReadWithTheSpec(t *testing.T) {
 	}
 
 	text := "apiVersion: homelab/v1\nname: lab\nk3s:\n  version: v1.35.0+k3s1\n  manifests: [./db.yaml, apps, gone.yaml, sick.yaml]\n"
-	inlined, missing, _, faults := InlineFiles("homelab.yaml", []byte(text), disk(files), list)
+	inlined, missing, _, faults := InlineFiles("homelab.yaml", []byte(text), fakeFiles(files), list)
 	wantMessage(t, "missing file", onlyFault(t, missing).String(), "5:32: k3s.manifests[2]: gone.yaml does not exist")
 	wantMessage(t, "invalid file", onlyFault(t, faults).String(), "sick.yaml: line 1: the object has no apiVersion")
 

@@ -24,20 +24,20 @@ var renamingOptions = []string{"product", "serial", "vendor", "wwn"}
 
 // readMount reads the folder of a data disk. g has the guest's earlier disks.
 func readMount(d *mapping, disk DataDisk, g *Guest, userData *cloudinit.Config) string {
-	text, ok := d.text("mount")
+	text, ok := d.readText("mount")
 	if !ok {
 		return ""
 	}
 	disk.Mount = strings.TrimSuffix(text, "/")
-	if why := cmp.Or(badFolder(disk.Mount, g.User), mountClash(disk, g.DataDisks), cloudInitClash(disk, userData)); why != "" {
-		d.fault("mount", "%s: %s", show(text), why)
+	if why := cmp.Or(whyBadFolder(disk.Mount, g.User), whyMountClashes(disk, g.DataDisks), whyCloudInitClashes(disk, userData)); why != "" {
+		d.addFault("mount", "%s: %s", showValue(text), why)
 		return ""
 	}
 	return disk.Mount
 }
 
-// badFolder returns why no data disk can be mounted at a folder, or "".
-func badFolder(folder, user string) string {
+// whyBadFolder returns why no data disk can be mounted at a folder, or "".
+func whyBadFolder(folder, user string) string {
 	switch {
 	case folder == "", systemFolders.MatchString(folder), folder == "/home/"+user:
 		return cloudinit.SystemFolder
@@ -49,8 +49,8 @@ func badFolder(folder, user string) string {
 	return cloudinit.MountRefusal(folder)
 }
 
-// mountClash returns why a disk's folder does not go with its options or with the other disks, or "".
-func mountClash(disk DataDisk, others []DataDisk) string {
+// whyMountClashes returns why a disk's folder does not go with its options or with the other disks, or "".
+func whyMountClashes(disk DataDisk, others []DataDisk) string {
 	for _, name := range renamingOptions {
 		if disk.Options[name] != "" {
 			return fmt.Sprintf("with the option %s, the guest cannot find the disk by its slot; remove the option", name)
@@ -62,8 +62,8 @@ func mountClash(disk DataDisk, others []DataDisk) string {
 	return ""
 }
 
-// cloudInitClash returns why a disk's folder does not go with the guest's cloudInit, or "".
-func cloudInitClash(disk DataDisk, userData *cloudinit.Config) string {
+// whyCloudInitClashes returns why a disk's folder does not go with the guest's inlineCloudInit, or "".
+func whyCloudInitClashes(disk DataDisk, userData *cloudinit.Config) string {
 	if userData == nil {
 		return ""
 	}
@@ -81,4 +81,4 @@ func cloudInitClash(disk DataDisk, userData *cloudinit.Config) string {
 }
 
 // MayMountAt reports whether the key mount accepts a folder, in a guest with that user.
-func MayMountAt(folder, user string) bool { return badFolder(folder, user) == "" }
+func MayMountAt(folder, user string) bool { return whyBadFolder(folder, user) == "" }

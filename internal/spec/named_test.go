@@ -30,7 +30,7 @@ func TestEveryNamedImageIsAValidEntryOfImages(t *testing.T) {
 	}
 }
 
-func TestADotInAnImagesNameIsNoSeparator(t *testing.T) {
+func TestDotInImageNameIsNoSeparator(t *testing.T) {
 	text := fmt.Sprintf(imagesOnly, "talos-1.9.2", "/a.img", "/SUMS") + "    type: floppy\n"
 	_, faults := Parse("homelab.yaml", []byte(text))
 	if len(faults) != 1 || !strings.Contains(faults[0].Message, "iso") {

@@ -44,7 +44,7 @@ func (c *clusterChecker) checkNeighbours() {
 
 	for _, e := range c.guests {
 		if m := e.guest.K3s; m != nil && k.Region != "" {
-			m.Labels = over(map[string]string{k3s.RegionLabel: k.Region}, m.Labels)
+			m.Labels = mergeMaps(map[string]string{k3s.RegionLabel: k.Region}, m.Labels)
 			_, stated := m.Labels[k3s.ZoneLabel]
 			m.Zoned = !stated
 		}

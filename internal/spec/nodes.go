@@ -17,8 +17,8 @@ func listAt(at *yaml.Node, items ...*yaml.Node) *yaml.Node {
 	return &yaml.Node{Kind: yaml.SequenceNode, Tag: "!!seq", Style: yaml.FlowStyle, Line: at.Line, Column: at.Column, Content: items}
 }
 
-// without returns a copy of a mapping that lacks some keys. The caller may modify the copy with put.
-func without(n *yaml.Node, keys ...string) *yaml.Node {
+// withoutKeys returns a copy of a mapping that lacks some keys. The caller may modify the copy with put.
+func withoutKeys(n *yaml.Node, keys ...string) *yaml.Node {
 	out := mappingAt(n)
 	if n.Kind != yaml.MappingNode {
 		return out
@@ -31,15 +31,15 @@ func without(n *yaml.Node, keys ...string) *yaml.Node {
 	return out
 }
 
-// with returns a copy of a mapping in which a key has a value.
-func with(n *yaml.Node, key string, value *yaml.Node) *yaml.Node {
-	out := without(n)
-	put(out, key, value)
+// withKey returns a copy of a mapping in which a key has a value.
+func withKey(n *yaml.Node, key string, value *yaml.Node) *yaml.Node {
+	out := withoutKeys(n)
+	putValue(out, key, value)
 	return out
 }
 
-// put gives a key a value, in a mapping that no other node shares.
-func put(m *yaml.Node, key string, value *yaml.Node) {
+// putValue gives a key a value, in a mapping that no other node shares.
+func putValue(m *yaml.Node, key string, value *yaml.Node) {
 	for i := 0; i < len(m.Content); i += 2 {
 		if m.Content[i].Value == key {
 			m.Content[i+1] = value
@@ -52,7 +52,7 @@ func put(m *yaml.Node, key string, value *yaml.Node) {
 // putText is put for a text. It does nothing if the text is empty.
 func putText(m *yaml.Node, key, text string) {
 	if text != "" {
-		put(m, key, scalarAt(m, text))
+		putValue(m, key, scalarAt(m, text))
 	}
 }
 
@@ -65,15 +65,15 @@ func putTexts(m *yaml.Node, key string, texts []string) {
 	for _, text := range texts {
 		list.Content = append(list.Content, scalarAt(m, text))
 	}
-	put(m, key, list)
+	putValue(m, key, list)
 }
 
-// inner replaces the mapping under a key of m with a copy that the caller may modify, and returns the copy.
-func inner(m *yaml.Node, key string) *yaml.Node {
+// ensureOwnMapping replaces the mapping under a key of m with a copy that the caller may modify, and returns the copy.
+func ensureOwnMapping(m *yaml.Node, key string) *yaml.Node {
 	out := mappingAt(m)
 	if _, n := child(m, key); n != nil {
-		out = without(n)
+		out = withoutKeys(n)
 	}
-	put(m, key, out)
+	putValue(m, key, out)
 	return out
 }

@@ -68,7 +68,7 @@ func (o *Open) FromHosts(n *Network) bool {
 }
 
 // Usable reports whether a machine in a subnet can have an address.
-func Usable(subnet netip.Prefix, a netip.Addr) bool { return unusable(subnet, a) == "" }
+func Usable(subnet netip.Prefix, a netip.Addr) bool { return whyUnusable(subnet, a) == "" }
 
 // draft is a Spec while it is read and checked, with what it leaves open so far.
 type draft struct {
@@ -93,18 +93,18 @@ func (r *guestReader) narrowHosts(m *mapping, e *guestEntry) {
 	}
 
 	r.mayLeaveOpen()
-	names, nodes := m.texts("hosts")
+	names, nodes := m.readTexts("hosts")
 	e.hosts = names
 	switch n := m.by["hosts"].value; {
 	case n.Kind == yaml.SequenceNode && len(n.Content) == 0:
-		r.fault(n, m.at("hosts"), "must list at least one host")
+		r.addFault(n, m.pathOf("hosts"), "must list at least one host")
 	case m.by["host"].key != nil && !slices.Contains(names, m.by["host"].value.Value):
-		r.fault(m.by["hosts"].key, m.at("hosts"), "does not include the guest's host; set either host or hosts")
+		r.addFault(m.by["hosts"].key, m.pathOf("hosts"), "does not include the guest's host; set either host or hosts")
 	}
 
 	for i, name := range names {
 		if !r.open.AllHosts && !r.defines("hosts", name) {
-			r.fault(nodes[i], m.at("hosts"), "there is no host %s%s", name, hint(name, r.spec.HostNames()))
+			r.addFault(nodes[i], m.pathOf("hosts"), "there is no host %s%s", name, didYouMean(name, r.spec.HostNames()))
 		}
 	}
 }
@@ -118,7 +118,7 @@ func (r *guestReader) noteOpenGuest(e guestEntry) {
 	g := e.guest
 	open := OpenGuest{Hosts: e.hosts, User: !e.has("user")}
 	for i := range min(len(g.NICs), 64) {
-		if below(e.node, index("networks", i)+".ip") != nil {
+		if valueAtPath(e.node, indexPath("networks", i)+".ip") != nil {
 			open.IPs |= 1 << i
 		}
 	}

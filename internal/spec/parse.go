@@ -42,7 +42,7 @@ func ParseStored(name string, data []byte) (*Spec, Faults) {
 }
 
 func parseText(name string, data []byte) (s *Spec, misread, faults Faults) {
-	root, dropped, faults := document(name, data)
+	root, dropped, faults := parseDocument(name, data)
 	if len(faults) > 0 {
 		faults.sort()
 		return nil, nil, faults
@@ -57,7 +57,7 @@ func parseText(name string, data []byte) (s *Spec, misread, faults Faults) {
 }
 
 func (p *parser) parse() (*Spec, Faults) {
-	p.top(p.spec.root)
+	p.readTopLevel(p.spec.root)
 	placeGuests(p.reader, p.spec, p.guests)
 	inheritRoles(p.spec.K3s, p.guests)
 
@@ -100,27 +100,27 @@ type parser struct {
 	guests []guestEntry // in file order
 }
 
-func (p *parser) top(root *yaml.Node) {
-	m := p.mapping(root, "")
-	if v, ok := m.text("apiVersion"); ok && v != APIVersion {
-		p.fault(m.by["apiVersion"].value, "apiVersion", "%s is not %s", show(v), APIVersion)
+func (p *parser) readTopLevel(root *yaml.Node) {
+	m := p.readMapping(root, "")
+	if v, ok := m.readText("apiVersion"); ok && v != APIVersion {
+		p.addFault(m.by["apiVersion"].value, "apiVersion", "%s is not %s", showValue(v), APIVersion)
 	} else if !m.has("apiVersion") {
-		p.fault(root, "", "has no apiVersion (write apiVersion: %s)", APIVersion)
+		p.addFault(root, "", "has no apiVersion (write apiVersion: %s)", APIVersion)
 	}
 	if n := m.value("name"); n != nil {
-		if v, ok := p.text(n, "name"); ok && (v == SelftestName || checkName(p.reader, n, "name", v)) {
+		if v, ok := p.readText(n, "name"); ok && (v == SelftestName || checkName(p.reader, n, "name", v)) {
 			p.spec.Name = v
 		}
 	} else if !m.has("name") {
-		p.fault(root, "", "has no name%s", exampleAt("name"))
+		p.addFault(root, "", "has no name%s", exampleAt("name"))
 	}
 	if n := m.value("was"); n != nil {
-		if v, ok := p.text(n, "was"); ok && checkName(p.reader, n, "was", v) {
+		if v, ok := p.readText(n, "was"); ok && checkName(p.reader, n, "was", v) {
 			p.spec.Was = v
 		}
 	}
 
-	p.protect(m)
+	p.readProtect(m)
 	if n := m.value("vmids"); n != nil {
 		if r, ok := readVMIDRange(p.reader, n, "vmids"); ok {
 			p.spec.VMIDs = r
@@ -134,11 +134,11 @@ func (p *parser) top(root *yaml.Node) {
 	}
 	setWord(m, "heal", &p.spec.Heal)
 
-	p.each(m, "networks", p.network)
-	p.each(m, "hosts", func(e entry, path string) { p.spec.Hosts[e.key.Value] = readHost(p.reader, e, path) })
-	p.each(m, "images", func(e entry, path string) { p.spec.Images[e.key.Value] = readImage(p.reader, e, path) })
-	p.open.AllHosts = !p.complete && !p.stated("hosts")
-	p.open.VMIDs = !p.stated("vmids")
+	p.forEachItem(m, "networks", p.readNetwork)
+	p.forEachItem(m, "hosts", func(e entry, path string) { p.spec.Hosts[e.key.Value] = readHost(p.reader, e, path) })
+	p.forEachItem(m, "images", func(e entry, path string) { p.spec.Images[e.key.Value] = readImage(p.reader, e, path) })
+	p.open.AllHosts = !p.complete && !p.hasTopLevelKey("hosts")
+	p.open.VMIDs = !p.hasTopLevelKey("vmids")
 	p.readGuests(m)
 
 	if n := m.value("k3s"); n != nil {
@@ -162,11 +162,11 @@ func (p *parser) top(root *yaml.Node) {
 // readGuests reads the sections defaults and guests.
 func (p *parser) readGuests(top *mapping) {
 	r := &guestReader{reader: p.reader, draft: p.draft, fitted: map[userData]*Guest{}}
-	base := r.defaults(top)
+	base := r.readDefaults(top)
 	p.spec.Defaults = base.guest
-	p.countGuests(top)
+	p.expandCounts(top)
 
-	p.each(top, "guests", func(e entry, path string) {
+	p.forEachItem(top, "guests", func(e entry, path string) {
 		one := r.readGuest(e, path, base)
 		p.spec.Guests[e.key.Value] = one.guest
 		p.guests = append(p.guests, one)
@@ -175,13 +175,13 @@ func (p *parser) readGuests(top *mapping) {
 
 // implyCluster gives a Spec with k3s nodes, but without the section k3s, an empty one.
 func (p *parser) implyCluster() {
-	if first := slices.IndexFunc(p.guests, guestEntry.isMember); first >= 0 && !p.stated("k3s") {
+	if first := slices.IndexFunc(p.guests, guestEntry.isMember); first >= 0 && !p.hasTopLevelKey("k3s") {
 		readK3s(p.reader, p.draft, p.guests[first].key, mappingAt(p.guests[first].key))
 	}
 }
 
-// countGuests replaces the entries that have a count with their guests.
-func (p *parser) countGuests(top *mapping) {
+// expandCounts replaces the entries that have a count with their guests.
+func (p *parser) expandCounts(top *mapping) {
 	written, ok := top.by["guests"]
 	if !ok || p.complete {
 		return
@@ -193,36 +193,36 @@ func (p *parser) countGuests(top *mapping) {
 	}
 
 	p.mayLeaveOpen()
-	p.spec.root = with(p.spec.root, "guests", guests)
+	p.spec.root = withKey(p.spec.root, "guests", guests)
 	r := resolver{size: map[*yaml.Node]int{}}
-	expandedBytes := int64(r.resolve(p.spec.root)) + r.inherited(p.spec.root)
+	expandedBytes := int64(r.resolve(p.spec.root)) + r.inheritedBytes(p.spec.root)
 	if expandedBytes > MaxBytes {
-		p.faults = append(p.faults, tooLarge(p.file, " once each count is expanded into guests")...)
+		p.faults = append(p.faults, tooLargeFault(p.file, " once each count is expanded into guests")...)
 		guests = mappingAt(guests)
 	}
 	top.by["guests"] = entry{written.key, guests}
 }
 
-// stated reports whether the file has a top-level key, valid or not.
-func (p *parser) stated(key string) bool {
+// hasTopLevelKey reports whether the file has a top-level key, valid or not.
+func (p *parser) hasTopLevelKey(key string) bool {
 	_, n := child(p.spec.root, key)
 	return n != nil
 }
 
-// each calls read for every named item of a section, such as hosts or guests.
-func (p *parser) each(m *mapping, section string, read func(entry, string)) {
+// forEachItem calls read for every named item of a section, such as hosts or guests.
+func (p *parser) forEachItem(m *mapping, section string, read func(entry, string)) {
 	n := m.value(section)
 	if n == nil {
 		return
 	}
 
-	items := p.mapping(n, section)
+	items := p.readMapping(n, section)
 	for _, name := range items.order {
 		e := items.by[name]
-		path := join(section, name)
+		path := joinPath(section, name)
 		p.nodes[path] = e.key
 		if !(section == "images" && IsImageName(name)) && !checkName(p.reader, e.key, path, name) {
-			if meant := join(section, nameLike(name)); p.nodes[meant] == nil {
+			if meant := joinPath(section, suggestName(name)); p.nodes[meant] == nil {
 				p.nodes[meant] = e.key // a reference to the corrected name causes no follow-up fault
 			}
 			continue
@@ -253,22 +253,22 @@ func checkName(r *reader, n *yaml.Node, path, name string) bool {
 	if IsName(name) {
 		return true
 	}
-	try := nameLike(name)
+	try := suggestName(name)
 	if try != "" {
 		try = " (try " + try + ")"
 	}
-	r.fault(n, path, "%s is not a valid name: use up to 63 lower-case letters, digits and inner hyphens%s", show(name), try)
+	r.addFault(n, path, "%s is not a valid name: use up to 63 lower-case letters, digits and inner hyphens%s", showValue(name), try)
 	return false
 }
 
-func (p *parser) protect(m *mapping) {
+func (p *parser) readProtect(m *mapping) {
 	n := m.value("protect")
 	if n == nil {
 		return
 	}
-	for i, item := range p.list(n, "protect") {
-		if r, ok := readVMIDRange(p.reader, item, index("protect", i)); ok {
-			p.nodes[index("protect", i)] = item
+	for i, item := range p.readList(n, "protect") {
+		if r, ok := readVMIDRange(p.reader, item, indexPath("protect", i)); ok {
+			p.nodes[indexPath("protect", i)] = item
 			p.spec.Protect = append(p.spec.Protect, r)
 		}
 	}
@@ -279,21 +279,21 @@ var rangePattern = regexp.MustCompile(`^([1-9]\d{0,9})(?:\s*(?:-|–|\.\.)\s*([1
 
 // readVMIDRange reads a single VMID (116) or a range (100-103).
 func readVMIDRange(r *reader, n *yaml.Node, path string) (VMIDRange, bool) {
-	s, ok := r.scalar(n, path)
+	s, ok := r.readScalar(n, path)
 	if !ok {
 		return VMIDRange{}, false
 	}
 	if !rangePattern.MatchString(s) {
-		r.fault(n, path, "%s is neither a VMID nor a range (e.g. 200-299)", show(s))
+		r.addFault(n, path, "%s is neither a VMID nor a range (e.g. 200-299)", showValue(s))
 		return VMIDRange{}, false
 	}
 
 	ids := readRange(s)
 	switch {
 	case ids.First < minVMID || ids.Last > maxVMID:
-		r.fault(n, path, "%s is outside of %d to %d", show(s), minVMID, maxVMID)
+		r.addFault(n, path, "%s is outside of %d to %d", showValue(s), minVMID, maxVMID)
 	case ids.Last < ids.First:
-		r.fault(n, path, "%s ends before it begins", show(s))
+		r.addFault(n, path, "%s ends before it begins", showValue(s))
 	default:
 		return ids, true
 	}
@@ -314,55 +314,55 @@ func readRange(s string) VMIDRange {
 	return VMIDRange{First: first, Last: last}
 }
 
-func (p *parser) network(e entry, path string) {
-	m := p.mapping(e.value, path)
+func (p *parser) readNetwork(e entry, path string) {
+	m := p.readMapping(e.value, path)
 	net := &Network{Name: e.key.Value}
 	p.spec.Networks[net.Name] = net
 
 	if n := m.value("subnet"); n != nil {
-		net.Subnet = readSubnet(p.reader, n, m.at("subnet"))
+		net.Subnet = readSubnet(p.reader, n, m.pathOf("subnet"))
 	} else if !m.has("subnet") && !p.mayLeaveOpen() {
-		m.missing(e.key, "subnet", " (e.g. 192.0.2.0/24)")
+		m.reportMissing(e.key, "subnet", " (e.g. 192.0.2.0/24)")
 	}
 	if n := m.value("range"); n != nil {
-		p.addressRange(n, m.at("range"), net)
+		p.readAddressRange(n, m.pathOf("range"), net)
 	}
-	if a, ok := m.address("gateway"); ok {
+	if a, ok := m.readAddress("gateway"); ok {
 		net.Gateway = a
-		checkGateway(p.reader, m.by["gateway"].value, m.at("gateway"), net)
+		checkGateway(p.reader, m.by["gateway"].value, m.pathOf("gateway"), net)
 	}
 
 	if n := m.value("dns"); n != nil {
-		for i, item := range p.list(n, m.at("dns")) {
-			if a, ok := p.address(item, index(m.at("dns"), i)); ok {
+		for i, item := range p.readList(n, m.pathOf("dns")) {
+			if a, ok := p.readAddress(item, indexPath(m.pathOf("dns"), i)); ok {
 				net.DNS = append(net.DNS, a)
 			}
 		}
 	}
 	if n := m.value("search"); n != nil {
-		for i, item := range p.list(n, m.at("search")) {
-			path := index(m.at("search"), i)
-			domain, ok := p.text(item, path)
+		for i, item := range p.readList(n, m.pathOf("search")) {
+			path := indexPath(m.pathOf("search"), i)
+			domain, ok := p.readText(item, path)
 			domain = strings.TrimSuffix(domain, ".")
 			switch {
 			case !ok:
 			case domainPattern.MatchString(domain):
 				net.Search = append(net.Search, domain)
 			default:
-				p.fault(item, path, "%s is not a domain (e.g. home.example.org)", show(domain))
+				p.addFault(item, path, "%s is not a domain (e.g. home.example.org)", showValue(domain))
 			}
 		}
 	}
 
 	m.setInteger("vlan", &net.VLAN)
-	if v, ok := m.integer("mtu"); ok {
+	if v, ok := m.readInt("mtu"); ok {
 		net.MTU = v
 		switch {
 		case v == BridgeMTU:
 		case v < 576:
-			m.fault("mtu", "%d is below the minimum for IPv4 (576); use 1 for the MTU of the bridge", v)
+			m.addFault("mtu", "%d is below the minimum for IPv4 (576); use 1 for the MTU of the bridge", v)
 		case net.Subnet.IsValid() && net.Subnet.Addr().Is6() && v < 1280:
-			m.fault("mtu", "%d is below the minimum for IPv6 (1280)", v)
+			m.addFault("mtu", "%d is below the minimum for IPv6 (1280)", v)
 		}
 	}
 	m.reportUnknownKeys()
@@ -376,22 +376,22 @@ var (
 )
 
 func readHost(r *reader, e entry, path string) *Host {
-	m := r.mapping(e.value, path)
+	m := r.readMapping(e.value, path)
 	h := &Host{Name: e.key.Value, Enabled: true, Bridges: map[string]string{}, Storages: map[string]string{}}
 	if n := m.value("address"); n != nil {
-		r.nodes[m.at("address")] = n
-		h.Address, _ = r.address(n, m.at("address"))
+		r.nodes[m.pathOf("address")] = n
+		h.Address, _ = r.readAddress(n, m.pathOf("address"))
 	}
 	m.setBoolean("enabled", &h.Enabled)
 
 	if n := m.value("bridges"); n != nil {
-		b := r.mapping(n, m.at("bridges"))
+		b := r.readMapping(n, m.pathOf("bridges"))
 		for _, network := range b.order {
-			r.nodes[b.at(network)] = b.by[network].key
+			r.nodes[b.pathOf(network)] = b.by[network].key
 			h.Bridges[network] = "" // counts as mapped even if the value is invalid
-			if v, ok := b.text(network); ok {
+			if v, ok := b.readText(network); ok {
 				if !bridgePattern.MatchString(v) {
-					b.fault(network, "%s is not the name of a bridge (e.g. vmbr0)", show(v))
+					b.addFault(network, "%s is not the name of a bridge (e.g. vmbr0)", showValue(v))
 				}
 				h.Bridges[network] = v
 			}
@@ -399,15 +399,15 @@ func readHost(r *reader, e entry, path string) *Host {
 	}
 
 	if n := m.value("storage"); n != nil {
-		s := r.mapping(n, m.at("storage"))
+		s := r.readMapping(n, m.pathOf("storage"))
 		for _, k := range s.order {
 			h.Storages[k] = ""
 			if !kindPattern.MatchString(k) {
-				r.fault(s.by[k].key, s.at(k), "%s is not a valid storage key (e.g. disks, images, iso or snippets)", show(k))
+				r.addFault(s.by[k].key, s.pathOf(k), "%s is not a valid storage key (e.g. disks, images, iso or snippets)", showValue(k))
 			}
-			if v, ok := s.text(k); ok {
+			if v, ok := s.readText(k); ok {
 				if !storagePattern.MatchString(v) {
-					s.fault(k, "%s is not the name of a Proxmox storage (e.g. local-zfs)", show(v))
+					s.addFault(k, "%s is not the name of a Proxmox storage (e.g. local-zfs)", showValue(v))
 				}
 				h.Storages[k] = v
 			}
@@ -415,16 +415,16 @@ func readHost(r *reader, e entry, path string) *Host {
 	}
 
 	if n := m.value("reserve"); n != nil {
-		reserve := r.mapping(n, m.at("reserve"))
-		h.Reserve.Memory, h.Reserve.StatesMemory = reserve.size("memory", parseMemorySize, 0)
-		h.Reserve.CPUs, _ = reserve.integer("cpus")
+		reserve := r.readMapping(n, m.pathOf("reserve"))
+		h.Reserve.Memory, h.Reserve.StatesMemory = reserve.readSize("memory", parseMemorySize, 0)
+		h.Reserve.CPUs, _ = reserve.readInt("cpus")
 		reserve.reportUnknownKeys()
 	}
 	if n := m.value("limits"); n != nil {
-		l := r.mapping(n, m.at("limits"))
-		h.Limits.CPUs, _ = l.integer("cpus")
+		l := r.readMapping(n, m.pathOf("limits"))
+		h.Limits.CPUs, _ = l.readInt("cpus")
 		setParsed(l, "images", &h.Limits.Images, parseRate)
-		h.Limits.New, _ = l.integer("newGuests")
+		h.Limits.New, _ = l.readInt("newGuests")
 		l.reportUnknownKeys()
 	}
 	m.reportUnknownKeys()

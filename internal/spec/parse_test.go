@@ -21,7 +21,7 @@ func exampleText(t *testing.T) []byte {
 	return data
 }
 
-func example(t *testing.T) *Spec {
+func exampleSpec(t *testing.T) *Spec {
 	t.Helper()
 	s, faults := Parse("homelab.yaml", exampleText(t))
 	if err := faults.Err(); err != nil {
@@ -30,8 +30,8 @@ func example(t *testing.T) *Spec {
 	return s
 }
 
-func TestTheExampleIsReadWhole(t *testing.T) {
-	s := example(t)
+func TestExampleIsParsedCompletely(t *testing.T) {
+	s := exampleSpec(t)
 	if got, want := s.GuestNames(), []string{"k3s-vm-fun-bedbug", "k3s-vm-pumped-piglet", "k3s-vm-pve", "k3s-vm-still-fawn"}; !cmp.Equal(got, want) {
 		t.Errorf("guests = %v, want %v", got, want)
 	}
@@ -115,7 +115,7 @@ guests:
 `
 
 // Only a guest's own entry has a guest recreated of which no cluster has a copy.
-func TestAGuestThatIsNoMemberIsRecreatedOnlyWhenItSaysSoItself(t *testing.T) {
+func TestGuestWithoutK3sIsRecreatedOnlyByItsOwnSetting(t *testing.T) {
 	text := strings.Replace(exampleOdd, `startup: {order: 0, down: 9}, existing: 1}`, `onUnhealthy: recreate}`, 1)
 	s, faults := Parse("homelab.yaml", []byte(text))
 	if err := faults.Err(); err != nil {
@@ -226,7 +226,7 @@ guests:
 	}
 }
 
-func TestAClusterThatWasMadeElsewhereNeedsNoServerHere(t *testing.T) {
+func TestExistingClusterNeedsNoServerInSpec(t *testing.T) {
 	for server, want := range map[string]Existing{
 		"ubuntu@192.0.2.210":      {User: "ubuntu", Address: netip.MustParseAddr("192.0.2.210"), HostKey: laptop},
 		"ubuntu@192.0.2.210:2222": {User: "ubuntu", Address: netip.MustParseAddr("192.0.2.210"), Port: 2222, HostKey: laptop},

@@ -23,25 +23,27 @@ type bus struct {
 const pciAddress = `([0-9a-f]{4,}:)?[0-9a-f]{2}:[01][0-9a-f](\.[0-7])?`
 
 var (
-	mappingName = whole(`[A-Za-z][A-Za-z0-9_-]*`)
-	pciID       = whole(`0x[0-9a-fA-F]{4}`)
+	mappingName = wholeMatchPattern(`[A-Za-z][A-Za-z0-9_-]*`)
+	pciID       = wholeMatchPattern(`0x[0-9a-fA-F]{4}`)
 
 	pciBus = bus{key: "pci", what: "a PCI device (e.g. 0000:b3:00.0,pcie=1)", most: 16, propertyFormat: propertyFormat{"host", map[string]*regexp.Regexp{
-		"host": whole(pciAddress + "(;" + pciAddress + ")*"), "mapping": mappingName,
+		"host": wholeMatchPattern(pciAddress + "(;" + pciAddress + ")*"), "mapping": mappingName,
 		"pcie": nil, "x-vga": nil, "rombar": nil, "legacy-igd": nil,
-		"mdev": whole(`[A-Za-z0-9_-]+`), "romfile": whole(`[A-Za-z0-9_.-]+`), "driver": whole(`vfio|keep`),
+		"mdev": wholeMatchPattern(`[A-Za-z0-9_-]+`), "romfile": wholeMatchPattern(`[A-Za-z0-9_.-]+`), "driver": wholeMatchPattern(`vfio|keep`),
 		"vendor-id": pciID, "device-id": pciID, "sub-vendor-id": pciID, "sub-device-id": pciID,
 	}}}
 	usbBus = bus{key: "usb", what: "a USB device (e.g. 18d1:9302,usb3=1)", most: 14, propertyFormat: propertyFormat{"host", map[string]*regexp.Regexp{
-		"host": whole(`[0-9a-f]{4}:[0-9a-f]{4}|\d{1,3}-\d{1,3}(\.\d{1,3})*|spice`), "mapping": mappingName, "usb3": nil,
+		"host": wholeMatchPattern(`[0-9a-f]{4}:[0-9a-f]{4}|\d{1,3}-\d{1,3}(\.\d{1,3})*|spice`), "mapping": mappingName, "usb3": nil,
 	}}}
 	machineFormat = propertyFormat{"type", map[string]*regexp.Regexp{
-		"type":   whole(`pc|q35|pc(-i440fx|-q35)?-\d+(\.\d+)+(\+pve\d+)?(\.pxe)?`),
-		"viommu": whole(`intel|virtio`), "aw-bits": whole(`3[2-9]|[45]\d|6[0-4]`), "enable-s3": nil, "enable-s4": nil,
+		"type":   wholeMatchPattern(`pc|q35|pc(-i440fx|-q35)?-\d+(\.\d+)+(\+pve\d+)?(\.pxe)?`),
+		"viommu": wholeMatchPattern(`intel|virtio`), "aw-bits": wholeMatchPattern(`3[2-9]|[45]\d|6[0-4]`), "enable-s3": nil, "enable-s4": nil,
 	}}
 )
 
-func whole(pattern string) *regexp.Regexp { return regexp.MustCompile(`^(?:` + pattern + `)$`) }
+func wholeMatchPattern(pattern string) *regexp.Regexp {
+	return regexp.MustCompile(`^(?:` + pattern + `)$`)
+}
 
 // canonical returns a value with its first property, or a mapping, in front, and with booleans as 1
 // and 0. It returns "" if the value is invalid.
@@ -79,16 +81,16 @@ func (f propertyFormat) canonical(text string) string {
 }
 
 func readMachine(m *mapping, g *Guest) {
-	v, ok := m.text("machine")
+	v, ok := m.readText("machine")
 	if !ok {
 		return
 	}
 	g.Machine = machineFormat.canonical(strings.ToLower(v))
 	switch {
 	case g.Machine == "":
-		m.fault("machine", "%s is not a machine type (q35, pc or e.g. pc-q35-9.2)", show(v))
-	case strings.Contains(g.Machine, "viommu=intel") && !q35(g.Machine):
-		m.fault("machine", "viommu=intel needs the type q35")
+		m.addFault("machine", "%s is not a machine type (q35, pc or e.g. pc-q35-9.2)", showValue(v))
+	case strings.Contains(g.Machine, "viommu=intel") && !isQ35(g.Machine):
+		m.addFault("machine", "viommu=intel needs the type q35")
 	}
 }
 
@@ -97,7 +99,7 @@ var caseSensitive = regexp.MustCompile(`(mapping|romfile|mdev)=`)
 
 // readDevices reads a list of passthrough devices in qm's syntax.
 func readDevices(m *mapping, b bus) []string {
-	all, nodes := m.texts(b.key)
+	all, nodes := m.readTexts(b.key)
 	var devices []string
 	for i, raw := range all {
 		device := raw
@@ -107,15 +109,15 @@ func readDevices(m *mapping, b bus) []string {
 		device = b.canonical(device)
 
 		same := func(d string) bool {
-			return slices.ContainsFunc(exclusive(d), func(a string) bool { return slices.Contains(exclusive(device), a) })
+			return slices.ContainsFunc(exclusiveAddresses(d), func(a string) bool { return slices.Contains(exclusiveAddresses(device), a) })
 		}
 		switch {
 		case device == "":
-			m.r.fault(nodes[i], m.at(b.key), "%s is not %s", show(raw), b.what)
+			m.r.addFault(nodes[i], m.pathOf(b.key), "%s is not %s", showValue(raw), b.what)
 		case slices.ContainsFunc(devices, same):
-			m.r.fault(nodes[i], m.at(b.key), "%s is listed twice", show(raw))
+			m.r.addFault(nodes[i], m.pathOf(b.key), "%s is listed twice", showValue(raw))
 		case len(devices) == b.most:
-			m.r.fault(nodes[i], m.at(b.key), "has too many devices: Proxmox allows %d", b.most)
+			m.r.addFault(nodes[i], m.pathOf(b.key), "has too many devices: Proxmox allows %d", b.most)
 		default:
 			devices = append(devices, device)
 		}
@@ -140,19 +142,19 @@ func DeviceAddresses(device string) []string {
 	return all
 }
 
-// exclusive returns the addresses of a device that nobody else can use. A mediated device, such as
+// exclusiveAddresses returns the addresses of a device that nobody else can use. A mediated device, such as
 // a virtual GPU, shares its card.
-func exclusive(device string) []string {
+func exclusiveAddresses(device string) []string {
 	if strings.Contains(device, ",mdev=") {
 		return nil
 	}
 	return DeviceAddresses(device)
 }
 
-func pcieFlag(device string) bool { return slices.Contains(strings.Split(device, ","), "pcie=1") }
+func hasPCIeFlag(device string) bool { return slices.Contains(strings.Split(device, ","), "pcie=1") }
 
-// q35 reports whether a machine type has PCI Express.
-func q35(machine string) bool { return strings.Contains(machine, "q35") }
+// isQ35 reports whether a machine type has PCI Express.
+func isQ35(machine string) bool { return strings.Contains(machine, "q35") }
 
 // Exclusive returns the devices that no other running guest on the guest's host can have.
 func (g *Guest) Exclusive() (all []string) {
@@ -160,7 +162,7 @@ func (g *Guest) Exclusive() (all []string) {
 		return nil
 	}
 	for _, device := range slices.Concat(g.PCI, g.USB) {
-		all = append(all, exclusive(device)...)
+		all = append(all, exclusiveAddresses(device)...)
 	}
 	return all
 }

@@ -19,16 +19,16 @@ func readPool(m *mapping, g *Guest, options Options) {
 	pool := ""
 	if !isNull(n) {
 		var ok bool
-		pool, ok = m.r.scalar(n, m.at("pool"))
+		pool, ok = m.r.readScalar(n, m.pathOf("pool"))
 		if ok && !poolPattern.MatchString(pool) {
-			m.r.fault(n, m.at("pool"), "%s is not the name of a resource pool (letters, digits, _ . and -)", show(pool))
+			m.r.addFault(n, m.pathOf("pool"), "%s is not the name of a resource pool (letters, digits, _ . and -)", showValue(pool))
 		}
 	}
 
 	if other, both := options[PoolOption]; both && other != pool {
-		m.r.fault(n, m.at("pool"), "differs from options.pool: keep only one")
+		m.r.addFault(n, m.pathOf("pool"), "differs from options.pool: keep only one")
 	}
-	g.Options = over(g.Options, Options{PoolOption: pool}).stated()
+	g.Options = mergeMaps(g.Options, Options{PoolOption: pool}).withValues()
 }
 
 // States reports whether the guest's own entry has a key, in either spelling.

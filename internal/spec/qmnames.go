@@ -54,10 +54,10 @@ func qmValue(r *reader, set optionSet, key, n *yaml.Node, at string) string {
 		if i := slices.IndexFunc(set.known, func(k string) bool { return strings.HasPrefix(k, name) }); i >= 0 {
 			near = set.known[i]
 		}
-		r.warn(key, at, "is not a known qm option, so apply fails unless your Proxmox version supports it%s", cmp.Or(hint(near, set.known), hint(name, set.known)))
+		r.warn(key, at, "is not a known qm option, so apply fails unless your Proxmox version supports it%s", cmp.Or(didYouMean(near, set.known), didYouMean(name, set.known)))
 	}
 	if words := set.words[name]; words != nil && !slices.Contains(words, value) {
-		r.warn(n, at, "qm refuses %s: write %s", show(n.Value), human.Either(words))
+		r.warn(n, at, "qm refuses %s: write %s", showValue(n.Value), human.Either(words))
 	}
 	return value
 }
@@ -66,7 +66,7 @@ func qmValue(r *reader, set optionSet, key, n *yaml.Node, at string) string {
 func (c *guestChecker) checkBalloon(e guestEntry) {
 	g := e.guest
 	if mib := g.BalloonMiB(); g.Memory.Bytes > 0 && mib > g.Memory.Bytes>>20 {
-		c.warn(e.at("options", "memory"), join(e.path, "options.balloon"), "qm refuses %d MiB, which is more than memory (%s): write at most %d", mib, g.Memory, g.Memory.Bytes>>20)
+		c.warn(e.nodeAt("options", "memory"), joinPath(e.path, "options.balloon"), "qm refuses %d MiB, which is more than memory (%s): write at most %d", mib, g.Memory, g.Memory.Bytes>>20)
 	}
 }
 

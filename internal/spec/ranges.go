@@ -71,7 +71,7 @@ func parseSpan(text string) (s Span, fault string) {
 	s.First, _ = netip.ParseAddr(text)
 	s.Last = s.First
 	if block, err := netip.ParsePrefix(text); err == nil && block.Addr().Is4() {
-		s = (Span{block.Masked().Addr(), broadcast(block)})
+		s = (Span{block.Masked().Addr(), broadcastAddress(block)})
 		if s.First != block.Addr() {
 			return s, "is not the start of a CIDR block: write " + block.Masked().String() + ", or the first and the last address"
 		}
@@ -92,8 +92,8 @@ func parseSpan(text string) (s Span, fault string) {
 	return s, ""
 }
 
-// addressRange reads one span, or several in a list or between commas.
-func (p *parser) addressRange(n *yaml.Node, path string, net *Network) {
+// readAddressRange reads one span, or several in a list or between commas.
+func (p *parser) readAddressRange(n *yaml.Node, path string, net *Network) {
 	items := []*yaml.Node{n}
 	if n.Kind == yaml.SequenceNode {
 		items = n.Content
@@ -101,7 +101,7 @@ func (p *parser) addressRange(n *yaml.Node, path string, net *Network) {
 
 	var r AddressRange
 	for _, item := range items {
-		line, ok := p.scalar(item, path)
+		line, ok := p.readScalar(item, path)
 		if !ok {
 			return
 		}
@@ -109,7 +109,7 @@ func (p *parser) addressRange(n *yaml.Node, path string, net *Network) {
 			text = strings.TrimSpace(text)
 			span, fault := parseSpan(text)
 			if fault != "" {
-				p.fault(item, path, "%s %s", show(text), fault)
+				p.addFault(item, path, "%s %s", showValue(text), fault)
 				return
 			}
 			r = append(r, span)
@@ -119,9 +119,9 @@ func (p *parser) addressRange(n *yaml.Node, path string, net *Network) {
 	slices.SortFunc(r, func(a, b Span) int { return a.First.Compare(b.First) })
 	switch {
 	case len(r) == 0:
-		p.fault(n, path, "is empty: write addresses such as 192.0.2.20-192.0.2.49, or remove it for DHCP")
+		p.addFault(n, path, "is empty: write addresses such as 192.0.2.20-192.0.2.49, or remove it for DHCP")
 	case net.Subnet.IsValid() && !r.Within(net.Subnet):
-		p.fault(n, path, "%s is not within the subnet %s", r, net.Subnet)
+		p.addFault(n, path, "%s is not within the subnet %s", r, net.Subnet)
 	default:
 		p.mayLeaveOpen()
 		p.open.Ranges[net.Name] = r

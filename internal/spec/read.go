@@ -42,9 +42,9 @@ func (r *reader) allFaults() Faults {
 }
 
 // defines reports whether a section has an item of that name, valid or not.
-func (r *reader) defines(section, name string) bool { return r.nodes[join(section, name)] != nil }
+func (r *reader) defines(section, name string) bool { return r.nodes[joinPath(section, name)] != nil }
 
-func (r *reader) fault(n *yaml.Node, path, format string, args ...any) {
+func (r *reader) addFault(n *yaml.Node, path, format string, args ...any) {
 	r.faults = append(r.faults, r.newFault(n, path, format, args...))
 }
 
@@ -58,12 +58,12 @@ func (r *reader) newFault(n *yaml.Node, path, format string, args ...any) Fault 
 	for i, arg := range args {
 		switch arg := arg.(type) {
 		case string:
-			args[i] = masked(arg)
+			args[i] = maskCredentials(arg)
 		case error:
-			args[i] = masked(arg.Error())
+			args[i] = maskCredentials(arg.Error())
 		}
 	}
-	return Fault{File: r.file, Line: n.Line, Column: n.Column, Path: masked(path), Message: fmt.Sprintf(format, args...)}
+	return Fault{File: r.file, Line: n.Line, Column: n.Column, Path: maskCredentials(path), Message: fmt.Sprintf(format, args...)}
 }
 
 // mapping is one YAML mapping that is being read. Looking up a key marks it as known, and end
@@ -77,12 +77,12 @@ type mapping struct {
 	known []string
 }
 
-// mapping reads n as a mapping. Any other node is reported and treated as an empty mapping, so the
+// readMapping reads n as a mapping. Any other node is reported and treated as an empty mapping, so the
 // caller needs no error path.
-func (r *reader) mapping(n *yaml.Node, path string) *mapping {
+func (r *reader) readMapping(n *yaml.Node, path string) *mapping {
 	m := &mapping{r: r, node: n, path: path}
 	if n.Kind != yaml.MappingNode {
-		r.fault(n, path, "must be keys and values, not %s%s", kind(n), exampleAt(path))
+		r.addFault(n, path, "must be keys and values, not %s%s", describeKind(n), exampleAt(path))
 		return m
 	}
 
@@ -96,11 +96,11 @@ func (r *reader) mapping(n *yaml.Node, path string) *mapping {
 			continue
 		}
 		if key.Kind != yaml.ScalarNode || key.Tag == "!!null" {
-			r.fault(key, path, "%s cannot be a key", kind(key))
+			r.addFault(key, path, "%s cannot be a key", describeKind(key))
 			continue
 		}
 		if before := m.by[key.Value].key; before != nil {
-			r.fault(key, join(path, key.Value), "duplicate key (first in line %d): remove or rename one", before.Line)
+			r.addFault(key, joinPath(path, key.Value), "duplicate key (first in line %d): remove or rename one", before.Line)
 			continue
 		}
 		m.by[key.Value] = entry{key, value}
@@ -127,25 +127,25 @@ func (r *reader) checkMerge(n *yaml.Node, path string) {
 	}
 	for _, one := range list {
 		if one.Kind != yaml.MappingNode {
-			r.fault(one, join(path, "<<"), "%s cannot be merged: only a mapping can", kind(one))
+			r.addFault(one, joinPath(path, "<<"), "%s cannot be merged: only a mapping can", describeKind(one))
 		}
 	}
 }
 
-func join(path, key string) string {
+func joinPath(path, key string) string {
 	if path == "" {
 		return key
 	}
 	return path + "." + key
 }
 
-func index(path string, i int) string { return path + "[" + strconv.Itoa(i) + "]" }
+func indexPath(path string, i int) string { return path + "[" + strconv.Itoa(i) + "]" }
 
 // has marks key as known, and reports whether the mapping contains it.
 func (m *mapping) has(key string) bool {
 	m.known = append(m.known, key)
 	if m.r.asked != nil {
-		m.r.asked(m.at(key))
+		m.r.asked(m.pathOf(key))
 	}
 	_, ok := m.by[key]
 	return ok
@@ -159,25 +159,25 @@ func (m *mapping) value(key string) *yaml.Node {
 	}
 	e := m.by[key]
 	if isNull(e.value) {
-		m.r.fault(e.key, m.at(key), "has no value%s", exampleAt(m.at(key)))
+		m.r.addFault(e.key, m.pathOf(key), "has no value%s", exampleAt(m.pathOf(key)))
 		return nil
 	}
 	return e.value
 }
 
-func (m *mapping) at(key string) string { return join(m.path, key) }
+func (m *mapping) pathOf(key string) string { return joinPath(m.path, key) }
 
-// fault reports a mistake in the value of a key.
-func (m *mapping) fault(key, format string, args ...any) {
-	m.r.fault(m.by[key].value, m.at(key), format, args...)
+// addFault reports a mistake in the value of a key.
+func (m *mapping) addFault(key, format string, args ...any) {
+	m.r.addFault(m.by[key].value, m.pathOf(key), format, args...)
 }
 
-// missing reports a missing required key at the mapping's position.
-func (m *mapping) missing(keyNode *yaml.Node, key, why string) {
+// reportMissing reports a missing required key at the mapping's position.
+func (m *mapping) reportMissing(keyNode *yaml.Node, key, why string) {
 	if m.node.Kind != yaml.MappingNode {
 		return // already reported as not a mapping
 	}
-	m.r.absent[m.at(key)] = m.r.newFault(keyNode, m.path, "has no %s%s", key, cmp.Or(why, exampleAt(m.at(key))))
+	m.r.absent[m.pathOf(key)] = m.r.newFault(keyNode, m.path, "has no %s%s", key, cmp.Or(why, exampleAt(m.pathOf(key))))
 }
 
 // intendedKey returns the key that an unknown key was probably meant to be. It returns "" if there is
@@ -186,8 +186,8 @@ func (m *mapping) intendedKey(key string) string {
 	if slices.Contains(m.known, key) {
 		return ""
 	}
-	other, _, _ := strings.Cut(otherWord(m.by[key], m.known), ":")
-	return cmp.Or(other, nearest(key, m.known))
+	other, _, _ := strings.Cut(replacementForKey(m.by[key], m.known), ":")
+	return cmp.Or(other, nearestWord(key, m.known))
 }
 
 // reportUnknownKeys reports every key that was never looked up as unknown.
@@ -196,85 +196,85 @@ func (m *mapping) reportUnknownKeys() {
 		if slices.Contains(m.known, key) {
 			continue
 		}
-		m.r.misspelt = append(m.r.misspelt, m.at(m.intendedKey(key)))
-		meant := hint(key, m.known)
-		if word := otherWord(m.by[key], m.known); word != "" {
+		m.r.misspelt = append(m.r.misspelt, m.pathOf(m.intendedKey(key)))
+		meant := didYouMean(key, m.known)
+		if word := replacementForKey(m.by[key], m.known); word != "" {
 			meant = "; write " + word
 		}
-		m.r.fault(m.by[key].key, m.at(key), "unknown key%s", cmp.Or(meant, keysHere(m.known)))
+		m.r.addFault(m.by[key].key, m.pathOf(key), "unknown key%s", cmp.Or(meant, validKeysHint(m.known)))
 	}
 }
 
-// scalar reads any scalar as a string. A list or mapping is a fault.
-func (r *reader) scalar(n *yaml.Node, path string) (string, bool) {
+// readScalar reads any scalar as a string. A list or mapping is a fault.
+func (r *reader) readScalar(n *yaml.Node, path string) (string, bool) {
 	if n.Kind != yaml.ScalarNode || n.Tag == "!!null" {
-		r.fault(n, path, "must be a single value, not %s%s", kind(n), exampleAt(path))
+		r.addFault(n, path, "must be a single value, not %s%s", describeKind(n), exampleAt(path))
 		return "", false
 	}
 	if n.Tag == "!!binary" || strings.ContainsRune(n.Value, 0) {
-		r.fault(n, path, "is not text")
+		r.addFault(n, path, "is not text")
 		return "", false
 	}
 	return n.Value, true
 }
 
-// text reads a scalar that is not empty as it is written, also if YAML would read true or 1.10 as another type.
-func (r *reader) text(n *yaml.Node, path string) (string, bool) {
-	s, ok := r.scalar(n, path)
+// readText reads a scalar that is not empty as it is written, also if YAML would read true or 1.10 as another type.
+func (r *reader) readText(n *yaml.Node, path string) (string, bool) {
+	s, ok := r.readScalar(n, path)
 	if ok && s == "" {
-		r.fault(n, path, "is empty")
+		r.addFault(n, path, "is empty")
 	}
 	return s, s != ""
 }
 
-func (m *mapping) text(key string) (string, bool) {
+func (m *mapping) readText(key string) (string, bool) {
 	if n := m.value(key); n != nil {
-		return m.r.text(n, m.at(key))
+		return m.r.readText(n, m.pathOf(key))
 	}
 	return "", false
 }
 
-func (m *mapping) boolean(key string) (value, ok bool) {
+func (m *mapping) readBool(key string) (value, ok bool) {
 	n := m.value(key)
 	if n == nil {
 		return false, false
 	}
-	s, ok := m.r.scalar(n, m.at(key))
+	s, ok := m.r.readScalar(n, m.pathOf(key))
 	if !ok {
 		return false, false
 	}
 	if value, ok = parseBool(s); !ok {
-		m.r.fault(n, m.at(key), "write true or false, not %s", show(s))
+		m.r.addFault(n, m.pathOf(key), "write true or false, not %s", showValue(s))
 	}
 	return value, ok
 }
 
-// integer reads an integer, and checks it against the key's range.
-func (m *mapping) integer(key string) (int, bool) {
+// readInt reads an integer, and checks it against the key's range.
+func (m *mapping) readInt(key string) (int, bool) {
 	n := m.value(key)
 	if n == nil {
 		return 0, false
 	}
 
 	r := m.r
-	path := m.at(key)
+	path := m.pathOf(key)
 	form := m.form(key)
-	s, ok := r.scalar(n, path)
+	s, ok := r.readScalar(n, path)
 	if !ok {
 		return 0, false
 	}
 	digits := wholeNumber.FindStringSubmatch(s)
 	if digits == nil {
-		r.fault(n, path, "%s is not a whole number%s", show(s), exampleAt(path))
+		r.addFault(n, path, "%s is not a whole number%s", showValue(s), exampleAt(path))
 		return 0, false
 	}
 
 	v, err := strconv.Atoi(digits[1] + strings.ReplaceAll(digits[3], "_", ""))
 	switch {
 	case digits[2] != "" && v > 7: // YAML reads 010 as 8
-		r.fault(n, path, "%s could be read as octal; remove the leading zero", s)
+		r.addFault(n, path, "%s could be read as octal; remove the leading zero", s)
 	case err != nil || v < form.Least || v > form.Most:
-		r.fault(n, path, "%s is not between %d and %d", s, form.Least, form.Most)
+		r.addFault(n, path, "%s is not between %d and %d", s, form.Least, form.Most)
 	default:
 		return v, true
 	}
@@ -285,15 +285,15 @@ func (m *mapping) integer(key string) (int, bool) {
 var wholeNumber = regexp.MustCompile(`^([-+]?)(0*)(\d[\d_]*)(?:\.0+)?$`)
 
 // form returns the key's Form from Keys.
-func (m *mapping) form(key string) Form { return byPath[keyPath(m.at(key))].Form }
+func (m *mapping) form(key string) Form { return byPath[keyPath(m.pathOf(key))].Form }
 
-// word reads an enum value, which must stand for one of the key's Form.Words.
-func word[T ~string](m *mapping, key string) (T, bool) {
+// readEnum reads an enum value, which must stand for one of the key's Form.Words.
+func readEnum[T ~string](m *mapping, key string) (T, bool) {
 	n := m.value(key)
 	if n == nil {
 		return "", false
 	}
-	s, ok := m.r.scalar(n, m.at(key))
+	s, ok := m.r.readScalar(n, m.pathOf(key))
 	if !ok {
 		return "", false
 	}
@@ -301,16 +301,16 @@ func word[T ~string](m *mapping, key string) (T, bool) {
 	if w := wordOf(s, names); w != "" {
 		return T(w), true
 	}
-	m.r.fault(n, m.at(key), "%s is not %s%s", show(s), human.Either(names), hint(s, names))
+	m.r.addFault(n, m.pathOf(key), "%s is not %s%s", showValue(s), human.Either(names), didYouMean(s, names))
 	return "", false
 }
 
-func (m *mapping) size(key string, parse func(string) (int64, error), least int64) (int64, bool) {
+func (m *mapping) readSize(key string, parse func(string) (int64, error), least int64) (int64, bool) {
 	n := m.value(key)
 	if n == nil {
 		return 0, false
 	}
-	s, ok := m.r.scalar(n, m.at(key))
+	s, ok := m.r.readScalar(n, m.pathOf(key))
 	if !ok {
 		return 0, false
 	}
@@ -318,74 +318,74 @@ func (m *mapping) size(key string, parse func(string) (int64, error), least int6
 	bytes, err := parse(s)
 	switch {
 	case err != nil:
-		m.r.fault(n, m.at(key), "%s", err)
+		m.r.addFault(n, m.pathOf(key), "%s", err)
 	case bytes < least:
-		m.r.fault(n, m.at(key), "%s is too small (at least %s)", show(s), FormatSize(least))
+		m.r.addFault(n, m.pathOf(key), "%s is too small (at least %s)", showValue(s), FormatSize(least))
 	default:
-		return wholeMiB(bytes), true
+		return roundUpToMiB(bytes), true
 	}
 	return 0, false
 }
 
-func (m *mapping) wait(key string, into *time.Duration, zero bool) {
+func (m *mapping) readDuration(key string, into *time.Duration, zero bool) {
 	n := m.value(key)
 	if n == nil {
 		return
 	}
-	if s, ok := m.r.scalar(n, m.at(key)); ok {
+	if s, ok := m.r.readScalar(n, m.pathOf(key)); ok {
 		d, err := parseWait(s, zero)
 		if err != nil {
-			m.r.fault(n, m.at(key), "%s", err)
+			m.r.addFault(n, m.pathOf(key), "%s", err)
 			return
 		}
 		*into = d
 	}
 }
 
-func (m *mapping) address(key string) (netip.Addr, bool) {
+func (m *mapping) readAddress(key string) (netip.Addr, bool) {
 	n := m.value(key)
 	if n == nil {
 		return netip.Addr{}, false
 	}
-	return m.r.address(n, m.at(key))
+	return m.r.readAddress(n, m.pathOf(key))
 }
 
-func (r *reader) address(n *yaml.Node, path string) (netip.Addr, bool) {
-	s, ok := r.scalar(n, path)
+func (r *reader) readAddress(n *yaml.Node, path string) (netip.Addr, bool) {
+	s, ok := r.readScalar(n, path)
 	if !ok {
 		return netip.Addr{}, false
 	}
 	a, err := netip.ParseAddr(s)
 	if err != nil || a.Zone() != "" {
-		r.fault(n, path, "%s is not an IP address", show(s))
+		r.addFault(n, path, "%s is not an IP address", showValue(s))
 		return netip.Addr{}, false
 	}
 	if a.IsUnspecified() || a.IsMulticast() {
-		r.fault(n, path, "%s is not a unicast address", s)
+		r.addFault(n, path, "%s is not a unicast address", s)
 		return netip.Addr{}, false
 	}
 	return a.Unmap(), true
 }
 
-// list returns a list's entries. Any other node is a fault, and has no entries.
-func (r *reader) list(n *yaml.Node, path string) []*yaml.Node {
+// readList returns a list's entries. Any other node is a fault, and has no entries.
+func (r *reader) readList(n *yaml.Node, path string) []*yaml.Node {
 	if n.Kind != yaml.SequenceNode {
-		r.fault(n, path, "must be a list, not %s%s", kind(n), exampleAt(path))
+		r.addFault(n, path, "must be a list, not %s%s", describeKind(n), exampleAt(path))
 		return nil
 	}
 	return n.Content
 }
 
-// texts reads a list of strings. It reports and skips entries of other types.
-func (m *mapping) texts(key string) ([]string, []*yaml.Node) {
+// readTexts reads a list of strings. It reports and skips entries of other types.
+func (m *mapping) readTexts(key string) ([]string, []*yaml.Node) {
 	n := m.value(key)
 	if n == nil {
 		return nil, nil
 	}
 	var all []string
 	var nodes []*yaml.Node
-	for i, item := range m.r.list(n, m.at(key)) {
-		if s, ok := m.r.text(item, index(m.at(key), i)); ok {
+	for i, item := range m.r.readList(n, m.pathOf(key)) {
+		if s, ok := m.r.readText(item, indexPath(m.pathOf(key), i)); ok {
 			all = append(all, s)
 			nodes = append(nodes, item)
 		}

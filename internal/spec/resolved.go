@@ -21,7 +21,7 @@ type Assigned struct {
 // are expanded, and keys are spelt as in the reference. The guests of a pool get entries beside that of the pool,
 // with only the values that were assigned to them.
 func (s *Spec) Resolved(written []byte, assigned map[string]Assigned) ([]byte, error) {
-	root, _, faults := document(s.File, written)
+	root, _, faults := parseDocument(s.File, written)
 	if err := faults.Err(); err != nil {
 		return nil, err
 	}
@@ -30,34 +30,34 @@ func (s *Spec) Resolved(written []byte, assigned map[string]Assigned) ([]byte, e
 		return nil, err
 	}
 
-	complete := without(s.root)
-	guests := inner(complete, "guests")
+	complete := withoutKeys(s.root)
+	guests := ensureOwnMapping(complete, "guests")
 	for i := 0; i < len(guests.Content); i += 2 {
 		name := guests.Content[i].Value
 		entry := s.resolvedGuest(name, guests.Content[i+1], assigned[name])
-		if pool, _, ok := Numbered(name); ok && below(root, "guests."+pool+".count") != nil {
+		if pool, _, ok := Numbered(name); ok && valueAtPath(root, "guests."+pool+".count") != nil {
 			// Each member derives its "was" from the pool's.
-			entry = dropInherited(without(entry, "was"), below(root, "guests."+pool))
+			entry = dropInherited(withoutKeys(entry, "was"), valueAtPath(root, "guests."+pool))
 		}
 		guests.Content[i+1] = entry
 	}
 
-	frame.Content[0] = filled(root, complete)
+	frame.Content[0] = withCompletedValues(root, complete)
 	return yamlnode.Encode(&frame, 2)
 }
 
 func (s *Spec) resolvedGuest(name string, entry *yaml.Node, a Assigned) *yaml.Node {
-	// A copy of cloudInit would be merged with that of the pool, and so get another digest.
-	entry = without(s.choices[name].withPlace(entry), "cloudInit")
+	// A copy of inlineCloudInit would be merged with that of the pool, and so get another digest.
+	entry = withoutKeys(s.choices[name].withPlace(entry), "cloudInit")
 	if a.VMID != 0 && s.Guests[name].VMID == 0 {
 		putText(entry, "vmid", strconv.Itoa(int(a.VMID)))
 	}
-	if nics := cmp.Or(below(entry, "networks"), below(s.root, "defaults.networks")); nics != nil && len(a.MACs) > 0 {
+	if nics := cmp.Or(valueAtPath(entry, "networks"), valueAtPath(s.root, "defaults.networks")); nics != nil && len(a.MACs) > 0 {
 		macs := slices.Clone(a.MACs)
 		for i, nic := range s.Guests[name].NICs[:min(len(macs), len(s.Guests[name].NICs))] {
 			macs[i] = cmp.Or(nic.MAC, macs[i])
 		}
-		put(entry, "networks", completeItems(nics, "mac", macs))
+		putValue(entry, "networks", completeItems(nics, "mac", macs))
 	}
 	return entry
 }
@@ -82,30 +82,30 @@ func dropInherited(member, pool *yaml.Node) *yaml.Node {
 	return own
 }
 
-// filled returns a written node with the values of a complete one, which may be nil. The keys of a mapping keep their order
+// withCompletedValues returns a written node with the values of a complete one, which may be nil. The keys of a mapping keep their order
 // and their comments.
-func filled(written, complete *yaml.Node) *yaml.Node {
+func withCompletedValues(written, complete *yaml.Node) *yaml.Node {
 	unchanged := complete == nil || sameNode(written, complete)
 	isBlock := written.Kind == yaml.MappingNode && written.Style&yaml.FlowStyle == 0 && len(written.Content) > 0
 	switch {
 	case unchanged && written.Kind == yaml.SequenceNode && written.Style&yaml.FlowStyle == 0:
-		list := bare(written)
+		list := bareCopy(written)
 		for i, item := range written.Content {
-			list.Content[i] = filled(item, nil)
+			list.Content[i] = withCompletedValues(item, nil)
 			list.Content[i].HeadComment = commentsOf(item)
 		}
 		return list
 	case unchanged && !isBlock:
-		return bare(written)
+		return bareCopy(written)
 	case !unchanged && written.Kind != yaml.MappingNode:
-		return bare(complete)
+		return bareCopy(complete)
 	}
 
 	out := mappingAt(written)
 	rest := valuesOf(complete)
 	for _, e := range entries(written) {
-		key := bare(e.key)
-		value := filled(e.value, rest[key.Value])
+		key := bareCopy(e.key)
+		value := withCompletedValues(e.value, rest[key.Value])
 		key.HeadComment = strings.TrimSpace(commentsOf(e.key) + "\n" + commentsOf(e.value))
 		key.FootComment = e.key.FootComment
 		out.Content = append(out.Content, key, value)
@@ -113,7 +113,7 @@ func filled(written, complete *yaml.Node) *yaml.Node {
 	}
 	for _, e := range entries(cmp.Or(complete, written)) {
 		if rest[e.key.Value] != nil {
-			out.Content = append(out.Content, bare(e.key), bare(e.value))
+			out.Content = append(out.Content, bareCopy(e.key), bareCopy(e.value))
 		}
 	}
 	return out

@@ -28,8 +28,8 @@ func JSONSchema() []byte {
 	return b.Bytes()
 }
 
-// ofOneGuest reports whether a key is not allowed in defaults.
-func ofOneGuest(path string) bool {
+// isPerGuestKey reports whether a key is not allowed in defaults.
+func isPerGuestKey(path string) bool {
 	return slices.Contains(ownOnly, strings.TrimPrefix(path, "guests.*.")) || path == "guests.*.networks[].ip" || path == "guests.*.networks[].mac"
 }
 
@@ -48,16 +48,16 @@ func objectSchema(above string, defaults bool) schema {
 				continue
 			}
 		}
-		if strings.ContainsAny(key, ".[*") || (defaults && ofOneGuest(k.Path)) {
+		if strings.ContainsAny(key, ".[*") || (defaults && isPerGuestKey(k.Path)) {
 			continue
 		}
 
 		keys[key] = k.schema(defaults)
 		names = append(append(names, key), otherKeys[k.Path]...)
 		if other := k.Form.Instead; other != "" {
-			required = append(required, schema{"anyOf": []schema{requires(k.Path, key), requires(join(above, other), other)}})
+			required = append(required, schema{"anyOf": []schema{requiredKeySchema(k.Path, key), requiredKeySchema(joinPath(above, other), other)}})
 		} else if k.Form.Required {
-			required = append(required, requires(k.Path, key))
+			required = append(required, requiredKeySchema(k.Path, key))
 		}
 	}
 
@@ -71,8 +71,8 @@ func objectSchema(above string, defaults bool) schema {
 	return s
 }
 
-// requires returns the schema of a mapping that has a key in any of its spellings.
-func requires(path, key string) schema {
+// requiredKeySchema returns the schema of a mapping that has a key in any of its spellings.
+func requiredKeySchema(path, key string) schema {
 	spelled := schema{"pattern": anySpelling(append([]string{key}, otherKeys[path]...)...)}
 	return schema{"anyOf": []schema{{"required": []string{key}}, {"not": schema{"propertyNames": schema{"not": spelled}}}}}
 }

@@ -65,7 +65,7 @@ func plain(n *yaml.Node) any {
 }
 
 // Every file of all test data that is a valid Spec is one to the schema too.
-func TestTheSchemaAcceptsEveryValidSpec(t *testing.T) {
+func TestSchemaAcceptsEveryValidSpec(t *testing.T) {
 	s := compiledSchema(t)
 	valid := 0
 	check := func(name string, data []byte) {
@@ -116,7 +116,7 @@ func TestTheSchemaAcceptsEveryValidSpec(t *testing.T) {
 // beyondASchema are the broken Specs whose faults lie between several items, or in YAML itself.
 var beyondASchema = []string{"agents-alone", "aliases", "clashes", "duplicate-keys", "keys", "missing", "mounts", "references", "too-few-vmids"}
 
-func TestTheSchemaRefusesBrokenSpecs(t *testing.T) {
+func TestSchemaRefusesBrokenSpecs(t *testing.T) {
 	s := compiledSchema(t)
 	files, err := filepath.Glob("testdata/broken/*.txtar")
 	if err != nil {
@@ -128,7 +128,7 @@ func TestTheSchemaRefusesBrokenSpecs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		root, _, faults := document(file, archive.Files[0].Data)
+		root, _, faults := parseDocument(file, archive.Files[0].Data)
 		if len(faults) > 0 {
 			continue // no YAML, or no mapping
 		}
@@ -155,7 +155,7 @@ func TestRequiredKeysAreThoseThatTheParserMisses(t *testing.T) {
 		_, faults := Parse("x", []byte(of))
 		for _, f := range faults {
 			if m := hasNo.FindStringSubmatch(f.Message); m != nil && m[1] != "value" {
-				missed = append(missed, keyPath(join(f.Path, m[1])))
+				missed = append(missed, keyPath(joinPath(f.Path, m[1])))
 			}
 		}
 	}

@@ -14,5 +14,5 @@ func (s *Spec) Written(keys ...string) *yaml.Node {
 			return nil
 		}
 	}
-	return bare(n)
+	return bareCopy(n)
 }

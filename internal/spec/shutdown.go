@@ -13,7 +13,7 @@ const shortestShutdown = k3s.PodShutdownTime + 10*time.Second
 func (c *guestChecker) warnOfShortShutdown(e guestEntry) {
 	down := e.guest.Startup.Down
 	if e.guest.K3s != nil && down != nil && time.Duration(*down)*time.Second < shortestShutdown {
-		c.warn(e.at("startup"), join(e.path, "startup"), "Proxmox forces the VM off after %d s, but its pods may need %.0f s to terminate; set down to %.0f or more",
+		c.warn(e.nodeAt("startup"), joinPath(e.path, "startup"), "Proxmox forces the VM off after %d s, but its pods may need %.0f s to terminate; set down to %.0f or more",
 			*down, k3s.PodShutdownTime.Seconds(), shortestShutdown.Seconds())
 	}
 }

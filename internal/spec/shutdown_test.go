@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAMemberNeedsTimeForItsShutdown(t *testing.T) {
+func TestNodeNeedsTimeForShutdown(t *testing.T) {
 	for guest, warns := range map[string]bool{
 		"k3s: {role: agent}, startup: {down: 59}": true,
 		"k3s: {role: agent}, startup: {down: 60}": false,

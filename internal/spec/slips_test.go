@@ -10,7 +10,7 @@ import (
 )
 
 // The file begins with a valid Spec. Each section is a mistake that people made in theirs, with its answer.
-func TestEachSlipGetsItsAnswer(t *testing.T) {
+func TestMistakesGetTheirMessages(t *testing.T) {
 	const file = "testdata/slips.txtar"
 	archive, err := txtar.ParseFile(file)
 	if err != nil {

@@ -66,8 +66,8 @@ var otherValues = map[string][]string{
 
 var separators = strings.NewReplacer("_", "", "-", "")
 
-// folded returns a word in lower case, without _ and -.
-func folded(word string) string { return separators.Replace(strings.ToLower(word)) }
+// foldWord returns a word in lower case, without _ and -.
+func foldWord(word string) string { return separators.Replace(strings.ToLower(word)) }
 
 // parseBool reads a boolean as YAML 1.1 and Proxmox write it.
 func parseBool(s string) (value, ok bool) {
@@ -79,7 +79,7 @@ func parseBool(s string) (value, ok bool) {
 // wordOf returns the word of an enum that s stands for, or "".
 func wordOf(s string, words []string) string {
 	for _, w := range words {
-		if folded(s) == folded(w) || slices.Contains(otherValues[w], folded(s)) {
+		if foldWord(s) == foldWord(w) || slices.Contains(otherValues[w], foldWord(s)) {
 			return w
 		}
 	}
@@ -98,7 +98,7 @@ var keysBelow = func() map[string]map[string]string {
 		if all[above] == nil {
 			all[above] = map[string]string{}
 		}
-		for _, name := range append([]string{folded(key)}, otherKeys[k.Path]...) {
+		for _, name := range append([]string{foldWord(key)}, otherKeys[k.Path]...) {
 			all[above][name] = key
 		}
 	}
@@ -113,14 +113,14 @@ func respellKeys(n *yaml.Node, path string) *yaml.Node {
 		return n
 	}
 	return mapEntries(n, func(e entry) entry {
-		key := keys[folded(e.key.Value)]
+		key := keys[foldWord(e.key.Value)]
 		if key == "" || e.key.Kind != yaml.ScalarNode {
 			return e
 		}
 		if key != e.key.Value {
 			e.key = withCommentsOf(e.key, scalarAt(e.key, key))
 		}
-		value := respellValue(e.value, join(path, key))
+		value := respellValue(e.value, joinPath(path, key))
 		return entry{e.key, withCommentsOf(e.value, value)}
 	})
 }
@@ -155,7 +155,9 @@ var listSeparators = map[string]string{"networks.*.dns": " ,;", "networks.*.sear
 // respellList reads a single entry as a list of one.
 func respellList(n *yaml.Node, path string) *yaml.Node {
 	items := n.Content
-	isEntry := func(e entry) bool { return keysBelow[path+"[]"][folded(e.key.Value)] != "" || path == "k3s.manifests" }
+	isEntry := func(e entry) bool {
+		return keysBelow[path+"[]"][foldWord(e.key.Value)] != "" || path == "k3s.manifests"
+	}
 	switch {
 	case isValue(n), n.Kind == yaml.MappingNode && slices.ContainsFunc(entries(n), isEntry):
 		items = []*yaml.Node{n}
@@ -169,7 +171,7 @@ func respellList(n *yaml.Node, path string) *yaml.Node {
 	}
 	for _, item := range items {
 		switch by := listSeparators[path]; {
-		case isValue(item) && strings.ContainsAny(item.Value, by) && masked(item.Value) == item.Value:
+		case isValue(item) && strings.ContainsAny(item.Value, by) && maskCredentials(item.Value) == item.Value:
 			list.Content = append(list.Content, splitWords(item, by)...)
 		case strings.HasSuffix(path, ".taints") && item.Kind == yaml.MappingNode:
 			list.Content = append(list.Content, taintText(item))
@@ -226,7 +228,7 @@ func mapEntries(n *yaml.Node, convert func(entry) entry) *yaml.Node {
 func pairsAt(at *yaml.Node, texts []*yaml.Node, firstKey string) *yaml.Node {
 	m := &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: at.Line, Column: at.Column}
 	for _, n := range texts {
-		key, value, named := strings.Cut(masked(n.Value), "=")
+		key, value, named := strings.Cut(maskCredentials(n.Value), "=")
 		if !named {
 			key, value = firstKey, key
 		}
@@ -237,7 +239,7 @@ func pairsAt(at *yaml.Node, texts []*yaml.Node, firstKey string) *yaml.Node {
 
 func splitWords(n *yaml.Node, separators string) []*yaml.Node {
 	var words []*yaml.Node
-	for word := range strings.FieldsFuncSeq(masked(n.Value), func(r rune) bool { return strings.ContainsRune(separators, r) }) {
+	for word := range strings.FieldsFuncSeq(maskCredentials(n.Value), func(r rune) bool { return strings.ContainsRune(separators, r) }) {
 		words = append(words, scalarAt(n, strings.TrimSpace(word)))
 	}
 	return words
@@ -258,7 +260,7 @@ func anySpelling(words ...string) string {
 	patterns := make([]string, len(words))
 	for i, word := range words {
 		var letters []string
-		for _, r := range folded(word) {
+		for _, r := range foldWord(word) {
 			letter := regexp.QuoteMeta(string(r))
 			if upper := strings.ToUpper(letter); upper != letter {
 				letter = "[" + letter + upper + "]"

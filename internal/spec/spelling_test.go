@@ -120,7 +120,7 @@ func TestAmbiguousValuesAreRefused(t *testing.T) {
 	}
 }
 
-func TestWhatProxmoxAndKubernetesTakeIsValid(t *testing.T) {
+func TestValuesAcceptedByProxmoxAndKubernetesAreValid(t *testing.T) {
 	for _, lines := range [][]string{
 		{"NETWORK", "mtu: 1"},
 		{"NETWORK", "subnet: 192.0.2.8/31", "GUEST", "networks: [{network: lan, ip: 192.0.2.8}]"},
@@ -135,14 +135,14 @@ func TestWhatProxmoxAndKubernetesTakeIsValid(t *testing.T) {
 	}
 }
 
-func TestAValueOfK3sThatWorksAsTextStaysText(t *testing.T) {
+func TestK3sValueThatWorksAsTextStaysText(t *testing.T) {
 	got := mustParse(t, smallWith("CLUSTER", `config: {etcd-s3-region: no, debug: 1, selinux: "true", write-kubeconfig-mode: 0644}`)).K3s.Config
 	if diff := cmp.Diff(map[string]any{"etcd-s3-region": "no", "debug": "1", "selinux": "true", "write-kubeconfig-mode": "0644"}, got); diff != "" {
 		t.Errorf("config (-want +got):\n%s", diff)
 	}
 }
 
-func TestAKeyWithoutAValueIsNotInherited(t *testing.T) {
+func TestKeyWithoutValueIsNotInherited(t *testing.T) {
 	g := mustParse(t, smallWith("DEFAULT", "options: {balloon: 0, numa: 1}\n  startup: {order: 1, up: 5}", "GUEST", "options: {balloon: }\n    startup: {order: }")).Guests["one"]
 	expect.DeepEqual(t, "options and startup", fmt.Sprint(g.Options, g.Startup), "map[numa:1] up=5")
 }

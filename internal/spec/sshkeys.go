@@ -16,7 +16,7 @@ import (
 // keyFile matches what begins like a path, and the name of a public key's file.
 var keyFile = regexp.MustCompile(`^(~|\$HOME\b|\$\{HOME\}|\.{0,2}[/\\]|[A-Za-z]:[/\\]|\S+\.pub$)`)
 
-// isKeyFile reports whether an sshKeys entry is a path rather than a key.
+// isKeyFile reports whether an readSSHKeys entry is a path rather than a key.
 func isKeyFile(s string) bool { return keyFile.MatchString(s) }
 
 // PublicKeys validates and returns public keys, one per line, and skips empty lines and comments.
@@ -43,7 +43,7 @@ func PublicKeys(text string) (keys []string, err error) {
 	return keys, nil
 }
 
-func (r *guestReader) sshKeys(m *mapping, g *Guest) {
+func (r *guestReader) readSSHKeys(m *mapping, g *Guest) {
 	n := m.value("sshKeys")
 	if n == nil {
 		return
@@ -51,14 +51,14 @@ func (r *guestReader) sshKeys(m *mapping, g *Guest) {
 
 	g.SSHKeys = nil
 	g.KeyFiles = nil
-	items := r.list(n, m.at("sshKeys"))
+	items := r.readList(n, m.pathOf("sshKeys"))
 	if n.Kind == yaml.SequenceNode && len(items) == 0 {
-		r.fault(n, m.at("sshKeys"), "is empty: nobody could log in")
+		r.addFault(n, m.pathOf("sshKeys"), "is empty: nobody could log in")
 	}
 
 	for i, item := range items {
-		at := index(m.at("sshKeys"), i)
-		s, ok := r.text(item, at)
+		at := indexPath(m.pathOf("sshKeys"), i)
+		s, ok := r.readText(item, at)
 		if !ok {
 			continue
 		}
@@ -69,7 +69,7 @@ func (r *guestReader) sshKeys(m *mapping, g *Guest) {
 
 		keys, err := PublicKeys(s)
 		if err != nil {
-			r.fault(item, at, "%s", err)
+			r.addFault(item, at, "%s", err)
 			continue
 		}
 		for _, key := range keys {
@@ -80,7 +80,7 @@ func (r *guestReader) sshKeys(m *mapping, g *Guest) {
 	}
 }
 
-func (in *inliner) keysOf(n *yaml.Node, path string) {
+func (in *inliner) inlineSSHKeys(n *yaml.Node, path string) {
 	_, list := child(n, "sshKeys")
 	if list == nil || list.Kind != yaml.SequenceNode {
 		return
@@ -92,9 +92,9 @@ func (in *inliner) keysOf(n *yaml.Node, path string) {
 		}
 
 		in.done[item] = true
-		at := index(join(path, "sshKeys"), i)
+		at := indexPath(joinPath(path, "sshKeys"), i)
 		f := Fault{File: in.name, Line: item.Line, Column: item.Column, Path: at}
-		text, err := in.file(item.Value)
+		text, err := in.readFile(item.Value)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			f.Message = "the key file " + item.Value + " does not exist"
@@ -111,7 +111,7 @@ func (in *inliner) keysOf(n *yaml.Node, path string) {
 // maxKeyFile bounds a file of public keys, in bytes.
 const maxKeyFile = 64 << 10
 
-func (in *inliner) file(path string) (text string, err error) {
+func (in *inliner) readFile(path string) (text string, err error) {
 	if text, ok := in.texts[path]; ok {
 		return text, in.errs[path]
 	}

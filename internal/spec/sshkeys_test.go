@@ -14,7 +14,7 @@ const (
 	desk   = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIDp528sU3vMhLf7t1cCJnwZNZjaDFhDqt45lkRhUBdXD me@desk"
 )
 
-func disk(files map[string]string) func(string) ([]byte, error) {
+func fakeFiles(files map[string]string) func(string) ([]byte, error) {
 	return func(path string) ([]byte, error) {
 		if text, ok := files[path]; ok {
 			return []byte(text), nil
@@ -54,7 +54,7 @@ guests:
       - *mine
 `
 
-	got, missing, _, faults := InlineFiles("homelab.yaml", []byte(text), disk(map[string]string{
+	got, missing, _, faults := InlineFiles("homelab.yaml", []byte(text), fakeFiles(map[string]string{
 		"~/.ssh/me.pub":  laptop + "\n",
 		"/keys/it's.pub": desk,
 		"./both.pub":     "# mine\n" + laptop + "\n\n" + desk + "\n",
@@ -64,19 +64,19 @@ guests:
 	expect.DeepEqual(t, "text", string(got), want)
 }
 
-func TestAKeyFileThatIsMissingIsNoFaultOfTheText(t *testing.T) {
+func TestMissingKeyFileIsNoFaultOfTheText(t *testing.T) {
 	text := []byte("defaults:\n  sshKeys: [~/.ssh/gone.pub]\n")
-	got, missing, _, faults := InlineFiles("homelab.yaml", text, disk(nil), noFolder)
+	got, missing, _, faults := InlineFiles("homelab.yaml", text, fakeFiles(nil), noFolder)
 	mustBeNone(t, "faults", faults)
 	expect.DeepEqual(t, "text", string(got), string(text))
 	want := []Fault{{File: "homelab.yaml", Line: 2, Column: 13, Path: "defaults.sshKeys[0]", Message: "the key file ~/.ssh/gone.pub does not exist"}}
 	expect.DeepEqual(t, "missing files", missing, want)
 }
 
-func TestAPrivateKeyIsNeverPutIntoTheText(t *testing.T) {
+func TestPrivateKeyIsNeverInlined(t *testing.T) {
 	const private = "-----BEGIN OPENSSH PRIVATE KEY-----\nb3BlbnNzaC1r\n-----END OPENSSH PRIVATE KEY-----\n"
 	text := []byte("guests:\n  a: {sshKeys: [~/.ssh/id_ed25519, /denied, /words, /empty, /huge]}\n")
-	got, missing, _, faults := InlineFiles("homelab.yaml", text, disk(map[string]string{
+	got, missing, _, faults := InlineFiles("homelab.yaml", text, fakeFiles(map[string]string{
 		"~/.ssh/id_ed25519": private, "/words": "hello world", "/empty": "# none\n", "/huge": strings.Repeat("x", maxKeyFile+1),
 	}), noFolder)
 	mustBeNone(t, "missing files", missing)
@@ -96,7 +96,7 @@ homelab.yaml:2:61: guests.a.sshKeys[4]: /huge: is too large for a key file (6553
 
 func TestInlineFilesRefusesAFoldedFileName(t *testing.T) {
 	text := []byte("defaults:\n  sshKeys:\n    - >-\n      ~/.ssh/me.pub\n")
-	got, _, _, faults := InlineFiles("homelab.yaml", text, disk(map[string]string{"~/.ssh/me.pub": laptop}), noFolder)
+	got, _, _, faults := InlineFiles("homelab.yaml", text, fakeFiles(map[string]string{"~/.ssh/me.pub": laptop}), noFolder)
 	expect.DeepEqual(t, "text", string(got), string(text))
 	expect.DeepEqual(t, "line of the fault", onlyFault(t, faults).Line, 3)
 }
@@ -112,12 +112,12 @@ func TestTextThatIsNoYAMLIsLeftToParse(t *testing.T) {
 }
 
 // The example, with its key inlined, has a key; without, it says which file.
-func TestTheExampleGetsItsKey(t *testing.T) {
-	s := example(t)
+func TestExampleGetsItsKey(t *testing.T) {
+	s := exampleSpec(t)
 	unread := s.Guests[s.GuestNames()[0]].KeyFiles
 	expect.DeepEqual(t, "key files", unread, []string{"~/.ssh/id_ed25519.pub"})
 
-	inlined, missing, _, faults := InlineFiles("homelab.yaml", exampleText(t), disk(map[string]string{"~/.ssh/id_ed25519.pub": laptop}), noFolder)
+	inlined, missing, _, faults := InlineFiles("homelab.yaml", exampleText(t), fakeFiles(map[string]string{"~/.ssh/id_ed25519.pub": laptop}), noFolder)
 	mustBeNone(t, "missing files", missing)
 	mustBeNone(t, "faults", faults)
 

@@ -11,7 +11,7 @@ import (
 
 const beforeDefaults = "apiVersion: homelab/v1\nname: home\nx-unused: &unused !other thing\ndefaults:\n  "
 
-func TestAnExclamationMarkIsNeverDroppedUnnoticed(t *testing.T) {
+func TestExclamationMarkIsNeverDroppedUnnoticed(t *testing.T) {
 	for text, refused := range map[string]bool{
 		"verify:\n  - ! grep -q a b":                true,
 		"verify:\r\n  - ! grep -q a b":              true,
@@ -37,7 +37,7 @@ func TestAnExclamationMarkIsNeverDroppedUnnoticed(t *testing.T) {
 	}
 }
 
-func TestAStoredSpecKeepsItsWrongMeaningAndSaysSo(t *testing.T) {
+func TestStoredSpecKeepsItsWrongMeaningAndSaysSo(t *testing.T) {
 	stored, faults := ParseStored("f", []byte(beforeDefaults+"verify: [! grep -q a b]\nguests: {web: {}}"))
 	mustBeNone(t, "faults", faults)
 
@@ -53,7 +53,7 @@ func TestAStoredSpecKeepsItsWrongMeaningAndSaysSo(t *testing.T) {
 	expect.DeepEqual(t, "number of misread values", len(complete.Misread), 1)
 }
 
-func TestAVerifyBlockWarnsIfOnlyItsLastLineCounts(t *testing.T) {
+func TestVerifyBlockWarnsIfOnlyLastLineCounts(t *testing.T) {
 	for script, warns := range map[string]bool{
 		"test -e /a\ntest -e /b\n":               true,
 		"# it's a\ntest -e /a\ntest -e '/b'":     true,

@@ -58,7 +58,7 @@ func parseDiskSize(s string) (int64, error) {
 func parseSize(s string, bareUnit func(float64) int64) (int64, error) {
 	m := sizePattern.FindStringSubmatch(s)
 	if m == nil {
-		return 0, fmt.Errorf("%s is not a size (e.g. 4GiB)", show(s))
+		return 0, fmt.Errorf("%s is not a size (e.g. 4GiB)", showValue(s))
 	}
 
 	number, _ := strconv.ParseFloat(strings.Replace(m[1], ",", ".", 1), 64) // the pattern allows only numbers
@@ -69,16 +69,16 @@ func parseSize(s string, bareUnit func(float64) int64) (int64, error) {
 
 	switch bytes := math.Ceil(number * float64(unit)); {
 	case unit == 0:
-		return 0, fmt.Errorf("%s needs a unit (e.g. %[2]sMiB or %[2]sGiB)", show(s), m[1])
+		return 0, fmt.Errorf("%s needs a unit (e.g. %[2]sMiB or %[2]sGiB)", showValue(s), m[1])
 	case bytes > float64(maxSize):
-		return 0, fmt.Errorf("%s is too large", show(s))
+		return 0, fmt.Errorf("%s is too large", showValue(s))
 	default:
 		return int64(bytes), nil
 	}
 }
 
-// wholeMiB rounds a size up to MiB, the smallest unit of memory and disks.
-func wholeMiB(bytes int64) int64 { return (bytes + MiB - 1) / MiB * MiB }
+// roundUpToMiB rounds a size up to MiB, the smallest unit of memory and disks.
+func roundUpToMiB(bytes int64) int64 { return (bytes + MiB - 1) / MiB * MiB }
 
 // FormatSize formats a size in the Spec's syntax, in the largest unit that is exact.
 func FormatSize(bytes int64) string {
@@ -97,14 +97,14 @@ var ratePattern = regexp.MustCompile(`^([\d.,]+\s?[KMGTkmgt]i?B?) *(?:/s)?$`)
 func parseRate(s string) (int64, error) {
 	m := ratePattern.FindStringSubmatch(s)
 	if m == nil {
-		return 0, fmt.Errorf("%s is not a rate in bytes (e.g. 50MiB/s)", show(s))
+		return 0, fmt.Errorf("%s is not a rate in bytes (e.g. 50MiB/s)", showValue(s))
 	}
 	bytes, err := ParseSize(m[1])
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("%s is not a rate: %w", show(s), err)
+		return 0, fmt.Errorf("%s is not a rate: %w", showValue(s), err)
 	case bytes == 0:
-		return 0, fmt.Errorf("%s would stop all transfers (remove the key for no limit)", show(s))
+		return 0, fmt.Errorf("%s would stop all transfers (remove the key for no limit)", showValue(s))
 	}
 	return bytes, nil
 }
@@ -116,12 +116,12 @@ func parseMemory(s string) (Memory, error) {
 	if m := percentPattern.FindStringSubmatch(s); m != nil {
 		percent, _ := strconv.Atoi(m[1]) // the pattern allows at most three digits
 		if percent < 1 || percent > 100 {
-			return Memory{}, fmt.Errorf("%s is not between 1%% and 100%%", show(s))
+			return Memory{}, fmt.Errorf("%s is not between 1%% and 100%%", showValue(s))
 		}
 		return Memory{Percent: percent}, nil
 	}
 	if strings.HasSuffix(s, "%") {
-		return Memory{}, fmt.Errorf("%s is not a valid percentage (try 30%%)", show(s))
+		return Memory{}, fmt.Errorf("%s is not a valid percentage (try 30%%)", showValue(s))
 	}
 
 	bytes, err := parseMemorySize(s)
@@ -129,9 +129,9 @@ func parseMemory(s string) (Memory, error) {
 		return Memory{}, err
 	}
 	if bytes < minMemory {
-		return Memory{}, fmt.Errorf("%s is too little for a guest (at least %s)", show(s), FormatSize(minMemory))
+		return Memory{}, fmt.Errorf("%s is too little for a guest (at least %s)", showValue(s), FormatSize(minMemory))
 	}
-	return Memory{Bytes: wholeMiB(bytes)}, nil
+	return Memory{Bytes: roundUpToMiB(bytes)}, nil
 }
 
 // Sanity limits that every real guest meets.
@@ -151,13 +151,13 @@ func parseWait(s string, zero bool) (time.Duration, error) {
 
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("%s is not a duration (try 5m or 60s)", show(s))
+		return 0, fmt.Errorf("%s is not a duration (try 5m or 60s)", showValue(s))
 	case d < 0:
-		return 0, fmt.Errorf("%s is negative", show(s))
+		return 0, fmt.Errorf("%s is negative", showValue(s))
 	case d == 0 && !zero:
-		return 0, fmt.Errorf("%s is too short", show(s))
+		return 0, fmt.Errorf("%s is too short", showValue(s))
 	case d > maxWait:
-		return 0, fmt.Errorf("%s is longer than a day", show(s))
+		return 0, fmt.Errorf("%s is longer than a day", showValue(s))
 	}
 	return d, nil
 }
@@ -191,28 +191,28 @@ func parseDaysOrDuration(s string) (time.Duration, error) {
 	d, err := parseDuration(s)
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("%s is not a duration (try 7d or 12h, or 0 to keep nothing)", show(s))
+		return 0, fmt.Errorf("%s is not a duration (try 7d or 12h, or 0 to keep nothing)", showValue(s))
 	case d < 0:
-		return 0, fmt.Errorf("%s is negative", show(s))
+		return 0, fmt.Errorf("%s is negative", showValue(s))
 	case d > mostDays*day:
-		return 0, fmt.Errorf("%s is longer than %d days", show(s), mostDays)
+		return 0, fmt.Errorf("%s is longer than %d days", showValue(s), mostDays)
 	}
 	return d, nil
 }
 
-// show quotes a value for a message. It truncates long values, because the user may have pasted a
+// showValue quotes a value for a message. It truncates long values, because the user may have pasted a
 // whole file.
-func show(s string) string {
+func showValue(s string) string {
 	const most = 60
-	runes := []rune(masked(s))
+	runes := []rune(maskCredentials(s))
 	if len(runes) > most {
 		return strconv.Quote(string(runes[:most]) + "…")
 	}
 	return strconv.Quote(string(runes))
 }
 
-// nearest returns the known word that is closest to a misspelt word, or "" if none is close.
-func nearest(word string, known []string) string {
+// nearestWord returns the known word that is closest to a misspelt word, or "" if none is close.
+func nearestWord(word string, known []string) string {
 	best := ""
 	bestDistance := 3
 	if len([]rune(word)) <= 3 {
@@ -223,7 +223,7 @@ func nearest(word string, known []string) string {
 		if strings.EqualFold(word, k) {
 			return k
 		}
-		if d := distance(strings.ToLower(word), strings.ToLower(k), bestDistance); d < bestDistance {
+		if d := editDistance(strings.ToLower(word), strings.ToLower(k), bestDistance); d < bestDistance {
 			best = k
 			bestDistance = d
 		}
@@ -231,9 +231,9 @@ func nearest(word string, known []string) string {
 	return best
 }
 
-// distance returns the edit distance between a and b: insertions, deletions, substitutions and
+// editDistance returns the edit distance between a and b: insertions, deletions, substitutions and
 // adjacent swaps. It returns limit early if the lengths differ by that much.
-func distance(a, b string, limit int) int {
+func editDistance(a, b string, limit int) int {
 	x, y := []rune(a), []rune(b)
 	if len(x)-len(y) >= limit || len(y)-len(x) >= limit {
 		return limit

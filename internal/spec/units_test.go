@@ -54,7 +54,7 @@ func TestRates(t *testing.T) {
 	}
 }
 
-func TestASizeThatWasWrittenIsReadAgain(t *testing.T) {
+func TestSizeRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		bytes := rapid.Int64Range(1, maxSize/KiB).Draw(t, "KiB") * KiB
 		got, err := ParseSize(FormatSize(bytes))
@@ -70,7 +70,7 @@ func TestNearestIsWhatWasMeant(t *testing.T) {
 		"memmory": "memory", "Memory": "memory", "mermoy": "memory", "memroy": "memory", "datadisk": "dataDisks", "usd": "usb",
 		"k8s": "k3s", "xyz": "", "onunhealthy": "onUnhealthy", "": "", "ab": "", "dsik": "disk",
 	} {
-		if got := nearest(word, known); got != want {
+		if got := nearestWord(word, known); got != want {
 			t.Errorf("%q: %q, want %q", word, got, want)
 		}
 	}

@@ -8,18 +8,18 @@ import (
 
 // readWindow reads the section updates.
 func readWindow(r *reader, key, n *yaml.Node) *window.Window {
-	m := r.mapping(n, "updates")
+	m := r.readMapping(n, "updates")
 	defer m.reportUnknownKeys()
-	text, ok := m.text("window")
+	text, ok := m.readText("window")
 	if !ok {
 		if !m.has("window") {
-			m.missing(key, "window", " (e.g. "+window.Example+")")
+			m.reportMissing(key, "window", " (e.g. "+window.Example+")")
 		}
 		return nil
 	}
 	w, err := window.Parse(text)
 	if err != nil {
-		m.fault("window", "%s (e.g. %s)", err, window.Example)
+		m.addFault("window", "%s (e.g. %s)", err, window.Example)
 	}
 	return w
 }

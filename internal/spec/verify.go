@@ -7,10 +7,10 @@ import (
 
 // readVerify reads the key verify of a guest or of k3s.
 func readVerify(m *mapping) []string {
-	commands, nodes := m.texts("verify")
+	commands, nodes := m.readTexts("verify")
 	for i, command := range commands {
 		if ignoresAFailure(command) {
-			m.r.warn(nodes[i], index(m.at("verify"), i), "only the exit code of the last line is checked; join the lines with &&, or make each line a list entry")
+			m.r.warn(nodes[i], indexPath(m.pathOf("verify"), i), "only the exit code of the last line is checked; join the lines with &&, or make each line a list entry")
 		}
 	}
 	return commands

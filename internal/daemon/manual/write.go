@@ -17,11 +17,11 @@ import (
 func Add(root *cobra.Command, section string) {
 	root.AddCommand(&cobra.Command{
 		Use: "manual DIR", Hidden: true, Args: cobra.ExactArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error { return write(root, section, args[0]) },
+		RunE: func(_ *cobra.Command, args []string) error { return writeManual(root, section, args[0]) },
 	})
 }
 
-func write(root *cobra.Command, section, dir string) error {
+func writeManual(root *cobra.Command, section, dir string) error {
 	man := filepath.Join(dir, "man")
 	completions := filepath.Join(dir, "completions")
 	for _, d := range []string{man, completions} {

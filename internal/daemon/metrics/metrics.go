@@ -66,7 +66,7 @@ func Listen(ctx context.Context, cfg config.Metrics, creds *rpc.Credentials, log
 
 	registry := prometheus.NewRegistry()
 	shared := []prometheus.Collector{
-		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), buildInfo(), certificateEnd(creds),
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), buildInfo(), certificateExpiryGauge(creds),
 	}
 	for _, c := range append(shared, more...) {
 		if err := registry.Register(c); err != nil {
@@ -190,7 +190,7 @@ func buildInfo() prometheus.Collector {
 	return info
 }
 
-func certificateEnd(creds *rpc.Credentials) prometheus.Collector {
+func certificateExpiryGauge(creds *rpc.Credentials) prometheus.Collector {
 	id := creds.Identity()
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "homelab_certificate_expiry_timestamp_seconds", Help: "When the certificate of this agent or controller expires. It is renewed long before.",

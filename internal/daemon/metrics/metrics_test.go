@@ -124,7 +124,7 @@ func (f *fleet) serve(t *testing.T, cfg config.Metrics, creds *rpc.Credentials, 
 	return s.Addr().String()
 }
 
-func TestWhoMayScrape(t *testing.T) {
+func TestScrapeAuthorization(t *testing.T) {
 	f := newFleet(t, "home")
 	other := newFleet(t, "home")
 	creds := f.creds(pki.RoleAgent, "pve1")

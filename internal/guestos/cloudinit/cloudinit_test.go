@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/guestos/cloudinit/schema"
 )
 
-func said(found []cloudinit.Fault) string {
+func formatFaults(found []cloudinit.Fault) string {
 	var b strings.Builder
 	for _, f := range found {
 		fmt.Fprintf(&b, "%s%d %s: %s\n", []string{"", "warning ", "newer agent "}[f.Severity], f.Node.Line, f.Path, f.Message)
@@ -29,16 +29,16 @@ func forUbuntu(text string) (sent, faults string) {
 		found = append(found, more...)
 	}
 	if c == nil {
-		return "refused", said(found)
+		return "refused", formatFaults(found)
 	}
-	return c.Text(), said(found)
+	return c.Text(), formatFaults(found)
 }
 
-func must(t *testing.T, text string) *cloudinit.Config {
+func mustRead(t *testing.T, text string) *cloudinit.Config {
 	t.Helper()
 	c, found := cloudinit.ReadText(text, schema.Check)
 	if len(found) > 0 {
-		t.Fatalf("ReadText found faults, want none:\n%s", said(found))
+		t.Fatalf("ReadText found faults, want none:\n%s", formatFaults(found))
 	}
 	return c
 }
@@ -72,7 +72,7 @@ func TestUsualConfigurationsAreRead(t *testing.T) {
 	}
 }
 
-func TestWhatCloudInitAcceptsKeepsItsMeaning(t *testing.T) {
+func TestValidCloudConfigKeepsItsMeaning(t *testing.T) {
 	const changes = "cloud-init changes this value (0644 becomes 420, yes becomes True): write it in quotes\n"
 	const same = "unchanged"
 
@@ -124,7 +124,7 @@ func sshd(content string) string {
 	return `write_files: [{path: /etc/ssh/sshd_config.d/a.conf, content: "` + content + "\"}]\n"
 }
 
-func TestWhatLocksTheAgentOutIsRefused(t *testing.T) {
+func TestConfigThatLocksOutTheAgentIsRefused(t *testing.T) {
 	for _, text := range []string{
 		sshd("Port 2222"), sshd("AllowUsers me"), sshd("pubkeyauthentication no"),
 		"write_files: [{path: /home/ubuntu/.ssh/authorized_keys}]",
@@ -158,7 +158,7 @@ func TestEachFaultHasItsLineAndSaysWhatToWrite(t *testing.T) {
 		"users: {name: me}\n": "1 users: must be a list, not a mapping (e.g. users: [default, {name: me}])\n",
 	} {
 		c, found := cloudinit.ReadText(text, schema.Check)
-		if diff := cmp.Diff(want, said(found)); diff != "" {
+		if diff := cmp.Diff(want, formatFaults(found)); diff != "" {
 			t.Errorf("faults of %q (-want +got):\n%s", text, diff)
 		}
 		if c != nil {
@@ -179,15 +179,15 @@ func TestAliasExpansionIsLimited(t *testing.T) {
 		if c != nil {
 			t.Errorf("%.40q is accepted, want it refused", text)
 		}
-		if want := "is larger than the limit of 512 KiB"; !strings.Contains(said(found), want) {
-			t.Errorf("faults of %.40q = %q, want %q", text, said(found), want)
+		if want := "is larger than the limit of 512 KiB"; !strings.Contains(formatFaults(found), want) {
+			t.Errorf("faults of %.40q = %q, want %q", text, formatFaults(found), want)
 		}
 	}
 }
 
-func TestAGuestsKeysReplaceThoseOfDefaults(t *testing.T) {
-	defaults := must(t, "packages: [git]\nruncmd: [a]\ntimezone: UTC\n")
-	guest := must(t, "runcmd:\npackages: [vim]\nlocale: de_DE.UTF-8\n")
+func TestGuestKeysOverrideDefaults(t *testing.T) {
+	defaults := mustRead(t, "packages: [git]\nruncmd: [a]\ntimezone: UTC\n")
+	guest := mustRead(t, "runcmd:\npackages: [vim]\nlocale: de_DE.UTF-8\n")
 	merged, err := guest.Over(defaults)
 	if err != nil {
 		t.Fatal(err)
@@ -196,12 +196,12 @@ func TestAGuestsKeysReplaceThoseOfDefaults(t *testing.T) {
 		t.Errorf("merged configuration (-want +got):\n%s", diff)
 	}
 
-	again := must(t, merged.Text())
+	again := mustRead(t, merged.Text())
 	if again.Text() != merged.Text() {
 		t.Error("what is sent reads as something else")
 	}
 
-	none, err := must(t, "packages:\n").Over(nil)
+	none, err := mustRead(t, "packages:\n").Over(nil)
 	if err != nil {
 		t.Fatalf("Over(nil): %v", err)
 	}
@@ -230,7 +230,7 @@ func TestMerge(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	must(t, `
+	mustRead(t, `
 packages: [git]
 locale: de_DE.UTF-8
 fqdn: k3s-1.example.org
@@ -280,8 +280,8 @@ prefer_fqdn_over_hostname: false
 	}
 }
 
-func TestAFoldedTextKeepsItsLinesAndItsDigest(t *testing.T) {
-	c := must(t, "runcmd:\n  - >\n    a \\\n      b\n")
+func TestFoldedTextKeepsLinesAndDigest(t *testing.T) {
+	c := mustRead(t, "runcmd:\n  - >\n    a \\\n      b\n")
 	if want := "runcmd:\n  - |\n    a \\\n      b\n"; c.Text() != want {
 		t.Errorf("Text = %q, want %q", c.Text(), want)
 	}

@@ -170,7 +170,7 @@ func newConfig(root *yaml.Node) (*Config, error) {
 	if len(root.Content) == 0 {
 		return c, nil
 	}
-	text, err := yamlnode.Encode(encodable(root), 2)
+	text, err := yamlnode.Encode(encodableCopy(root), 2)
 	if err == nil && len(text) > MaxBytes {
 		err = errTooLarge
 	}
@@ -178,16 +178,16 @@ func newConfig(root *yaml.Node) (*Config, error) {
 	return c, err
 }
 
-// encodable returns a copy of a tree that the encoder writes without changing its values. The
+// encodableCopy returns a copy of a tree that the encoder writes without changing its values. The
 // encoder adds empty lines to a folded text (>) with indented lines, and writes {a: } as {a: ”}.
-func encodable(n *yaml.Node) *yaml.Node {
+func encodableCopy(n *yaml.Node) *yaml.Node {
 	out := *n
 	if n.Style&yaml.FoldedStyle != 0 {
 		out.Style = n.Style&^yaml.FoldedStyle | yaml.LiteralStyle
 	}
 	out.Content = nil
 	for _, child := range n.Content {
-		child = encodable(child)
+		child = encodableCopy(child)
 		if n.Style&yaml.FlowStyle != 0 && yamlnode.IsNull(child) {
 			child.Value = "null"
 		}
@@ -263,15 +263,15 @@ func (c *copier) copy(n *yaml.Node, path string) *yaml.Node {
 			out.Content = append(out.Content, c.copy(item, yamlnode.Index(path, i)))
 		}
 	case yaml.MappingNode:
-		c.entries(out, n, path, map[string]bool{})
+		c.copyEntries(out, n, path, map[string]bool{})
 	default:
 	}
 	return out
 }
 
-// entries adds the entries of n to out, and skips keys that out already has. A mapping's own keys
+// copyEntries adds the entries of n to out, and skips keys that out already has. A mapping's own keys
 // therefore override merged keys.
-func (c *copier) entries(out, n *yaml.Node, path string, have map[string]bool) {
+func (c *copier) copyEntries(out, n *yaml.Node, path string, have map[string]bool) {
 	defer c.leave()
 	if c.enter(n) {
 		return
@@ -311,7 +311,7 @@ func (c *copier) entries(out, n *yaml.Node, path string, have map[string]bool) {
 			c.faults.Add(m, yamlnode.Join(path, "<<"), "%s cannot be merged: only a mapping can", yamlnode.KindOf(m))
 			continue
 		}
-		c.entries(out, m, path, have)
+		c.copyEntries(out, m, path, have)
 	}
 }
 

@@ -27,7 +27,7 @@ func (c *Config) For(login string) (*Config, Faults) {
 	for i, user := range yamlnode.Items(yamlnode.Get(root, "users")) {
 		users = append(users, f.userEntry(user, yamlnode.Index("users", i), login))
 	}
-	users = append(users, f.defaultUser(c.root, login)...)
+	users = append(users, f.convertDefaultUser(c.root, login)...)
 	if len(users) > 0 {
 		list := *cmp.Or(yamlnode.Get(root, "users"), yamlnode.NewList(root))
 		list.Content = users
@@ -58,9 +58,9 @@ func (c *Config) CheckHostname(name string) Faults {
 	return f
 }
 
-// defaultUser converts the keys user and password to entries of users. cloud-init applies them to
+// convertDefaultUser converts the keys user and password to entries of users. cloud-init applies them to
 // the distribution's default user, which our guests lack.
-func (f *Faults) defaultUser(root *yaml.Node, login string) []*yaml.Node {
+func (f *Faults) convertDefaultUser(root *yaml.Node, login string) []*yaml.Node {
 	var users []*yaml.Node
 	switch user := yamlnode.Get(root, "user"); {
 	case user == nil || yamlnode.IsNull(user):
@@ -142,7 +142,7 @@ func (f *Faults) userEntry(user *yaml.Node, at, login string) *yaml.Node {
 	}
 
 	return yamlnode.Without(user, func(key, v *yaml.Node) bool {
-		switch effectOnLogin(underscored(key.Value), v, login) {
+		switch effectOnLogin(withUnderscores(key.Value), v, login) {
 		case repeats:
 			return true
 		case harmless:
@@ -268,6 +268,6 @@ func isLogin(user *yaml.Node, login string) bool {
 	return name == "default" || name == login
 }
 
-// underscored returns a user key in cloud-init's current spelling. cloud-init accepts both dashes
+// withUnderscores returns a user key in cloud-init's current spelling. cloud-init accepts both dashes
 // and underscores.
-func underscored(key string) string { return strings.ReplaceAll(key, "-", "_") }
+func withUnderscores(key string) string { return strings.ReplaceAll(key, "-", "_") }

@@ -21,19 +21,19 @@ func (c *Config) Merge(own *yaml.Node, login string) {
 		case "users":
 			for _, u := range yamlnode.Items(v) {
 				if !isLogin(u, login) {
-					add(own, "users", u)
+					appendToList(own, "users", u)
 					continue
 				}
 				for k, v := range yamlnode.Pairs(u) {
-					mergeLogin(user, underscored(k.Value), v)
+					mergeLogin(user, withUnderscores(k.Value), v)
 				}
 			}
 		case "ssh_authorized_keys", "ssh_import_id":
 			// cloud-init would give these to the distribution's default user, which our guests
 			// lack.
-			add(user, key.Value, yamlnode.Items(v)...)
+			appendToList(user, key.Value, yamlnode.Items(v)...)
 		case "write_files":
-			add(own, key.Value, yamlnode.Items(v)...)
+			appendToList(own, key.Value, yamlnode.Items(v)...)
 		case "runcmd":
 			own := yamlnode.Get(own, key.Value)
 			own.Content = wrapUserCommands(own.Content, yamlnode.Items(v))
@@ -61,7 +61,7 @@ func mergeLogin(user *yaml.Node, key string, v *yaml.Node) {
 	switch key {
 	case "name":
 	case "ssh_authorized_keys", "ssh_import_id":
-		add(user, key, yamlnode.Items(v)...)
+		appendToList(user, key, yamlnode.Items(v)...)
 	default:
 		yamlnode.Set(user, key, v)
 	}
@@ -76,8 +76,8 @@ func wrapUserCommands(own, theirs []*yaml.Node) []*yaml.Node {
 	return slices.Concat(own[:1], []*yaml.Node{line("( :")}, theirs, []*yaml.Node{line(")"), line("failed=$?")}, own[1:], []*yaml.Node{line("exit $failed")})
 }
 
-// add appends entries to a key's list, and creates the list if needed.
-func add(n *yaml.Node, name string, entries ...*yaml.Node) {
+// appendToList appends entries to a key's list, and creates the list if needed.
+func appendToList(n *yaml.Node, name string, entries ...*yaml.Node) {
 	list := yamlnode.Get(n, name)
 	if list == nil {
 		list = &yaml.Node{Kind: yaml.SequenceNode, Tag: "!!seq"}

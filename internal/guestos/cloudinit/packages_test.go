@@ -7,7 +7,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-func TestOnlyAddedPackagesReachARunningGuest(t *testing.T) {
+func TestRunningGuestGetsOnlyAddedPackages(t *testing.T) {
 	packagesOf := func(text string) Packages {
 		var document yaml.Node
 		if err := yaml.Unmarshal([]byte(text), &document); err != nil {

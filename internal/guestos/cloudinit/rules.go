@@ -54,14 +54,14 @@ var ownFiles = []struct {
 	path    *regexp.Regexp
 	instead string
 }{
-	{exactly(ModulesFile, SysctlFile), "homelab manages this file; choose another name in the same folder"},
-	{exactly(k3s.ConfigPath), "homelab manages this file; use k3s.config in the Spec"},
-	{exactly(k3s.TokenPath), "homelab manages this file; remove this entry"},
+	{exactPathPattern(ModulesFile, SysctlFile), "homelab manages this file; choose another name in the same folder"},
+	{exactPathPattern(k3s.ConfigPath), "homelab manages this file; use k3s.config in the Spec"},
+	{exactPathPattern(k3s.TokenPath), "homelab manages this file; remove this entry"},
 	{regexp.MustCompile(`^/var/lib/hl(/|$)`), "homelab manages this folder: choose another one"},
 	{regexp.MustCompile(`^/etc/ssh(/ssh_host_ed25519_key(\.pub)?)?$`), hostKeys},
 	{regexp.MustCompile(`^/etc/(passwd|shadow|group|gshadow)$`), "this file could lock the host agent out; use users or groups"},
-	{exactly("/etc/sudoers", "/etc/sudoers.d/90-cloud-init-users"), "this file could lock the host agent out; choose another file in /etc/sudoers.d"},
-	{exactly("/etc/hostname"), hostname},
+	{exactPathPattern("/etc/sudoers", "/etc/sudoers.d/90-cloud-init-users"), "this file could lock the host agent out; choose another file in /etc/sudoers.d"},
+	{exactPathPattern("/etc/hostname"), hostname},
 }
 
 // SystemFolder is the reason against mounting a disk at a folder of the system.
@@ -88,7 +88,7 @@ var ownFolders = []struct {
 		"a recreated guest must start without old k3s data; mount " + k3s.StorageDir + " to keep the volumes of pods"},
 }
 
-func exactly(paths ...string) *regexp.Regexp {
+func exactPathPattern(paths ...string) *regexp.Regexp {
 	for i, p := range paths {
 		paths[i] = regexp.QuoteMeta(p)
 	}

@@ -57,19 +57,19 @@ type Line struct {
 // stamps are the time formats of --output=short-iso-precise: before systemd 255, and since then.
 var stamps = []string{"2006-01-02T15:04:05.000000-0700", "2006-01-02T15:04:05.000000-07:00"}
 
-// parse parses a line. Only the first line of a message has a time, so the further lines get last.
-func parse(guest, text string, last time.Time) Line {
+// parseLine parses a line. Only the first line of a message has a time, so the further lines get last.
+func parseLine(guest, text string, last time.Time) Line {
 	first, rest, _ := strings.Cut(text, " ")
 	for _, stamp := range stamps {
 		if at, err := time.Parse(stamp, first); err == nil {
-			return Line{guest, at, plain(rest), false}
+			return Line{guest, at, replaceControls(rest), false}
 		}
 	}
-	return Line{guest, last, plain(text), true}
+	return Line{guest, last, replaceControls(text), true}
 }
 
-// plain replaces the control characters that a terminal would obey.
-func plain(text string) string {
+// replaceControls replaces the control characters that a terminal would obey.
+func replaceControls(text string) string {
 	return strings.Map(func(r rune) rune {
 		if r != '\t' && unicode.IsControl(r) {
 			return '?'
@@ -102,7 +102,7 @@ func Read(ctx context.Context, c controllerv1.ControllerServiceClient, guest str
 					break
 				}
 				rest = after
-				l := parse(guest, text, last)
+				l := parseLine(guest, text, last)
 				last = l.At
 				each(l)
 			}
@@ -114,7 +114,7 @@ func Read(ctx context.Context, c controllerv1.ControllerServiceClient, guest str
 			}
 			stderr = strings.TrimPrefix(strings.TrimSpace(stderr), "journalctl: ")
 			said, _, _ := strings.Cut(stderr, "\n")
-			return fmt.Errorf("journalctl in %s: %s", guest, cmp.Or(plain(said), fmt.Sprintf("exit code %d", part.Exit)))
+			return fmt.Errorf("journalctl in %s: %s", guest, cmp.Or(replaceControls(said), fmt.Sprintf("exit code %d", part.Exit)))
 		}
 	}
 }

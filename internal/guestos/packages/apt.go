@@ -59,8 +59,8 @@ var (
 	aptSource    = regexp.MustCompile(`(?m)^ +-?\d+ [a-z][a-z0-9+]*:`)
 )
 
-// notOffered returns the installed packages that only dpkg knows.
-func notOffered(o output) (names []string) {
+// localOnlyPackages returns the installed packages that only dpkg knows.
+func localOnlyPackages(o output) (names []string) {
 	for _, m := range aptPolicy.FindAllStringSubmatch(o.value("offers"), -1) {
 		if !aptSource.MatchString(m[2]) {
 			names = append(names, oneLine(m[1]))

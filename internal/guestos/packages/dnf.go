@@ -58,7 +58,7 @@ var dnfDuplicate = regexp.MustCompile(`(\S+)\s+(?:is a )?duplicate with`)
 // interruptedDnf describes the packages that are installed in two versions, or returns "". The next run of dnf would leave them.
 func interruptedDnf(o output) string {
 	m := dnfDuplicate.FindStringSubmatch(o.text("duplicates"))
-	if m == nil || o.unitRuns("unit") {
+	if m == nil || o.isUnitActive("unit") {
 		return ""
 	}
 	return "dnf was interrupted, and has left duplicates such as " + oneLine(m[1]) + "; to list them, run on that machine: dnf check --duplicates; to remove them: dnf remove --duplicates"

@@ -9,10 +9,10 @@ import (
 )
 
 // HostScript prints what decides whether a host may reboot, as far as that needs programs. It does not run apt.
-func HostScript() string { return script([]string{"system", "modules", "host"}) }
+func HostScript() string { return joinScripts([]string{"system", "modules", "host"}) }
 
 // RebootScript has the host reboot two seconds later.
-func RebootScript() string { return script([]string{"reboot"}) }
+func RebootScript() string { return joinScripts([]string{"reboot"}) }
 
 // Host is the result of HostScript.
 type Host struct {
@@ -43,8 +43,8 @@ func ParseHost(out []byte) (Host, error) {
 	}
 
 	h := Host{
-		Votes: parse.Votes(o.text("votes")), Unfinished: unfinished(o), LockedBy: lockedBy(o),
-		Rebooting: o.unitRuns("reboot") || o.text("system") == "stopping", modules: readModules(o, readKernels(o)),
+		Votes: parse.Votes(o.text("votes")), Unfinished: isUpdateUnfinished(o), LockedBy: lockHolder(o),
+		Rebooting: o.isUnitActive("reboot") || o.text("system") == "stopping", modules: readModules(o, readKernels(o)),
 	}
 	if m := blocksShutdown.FindStringSubmatch(o.value("inhibitors")); m != nil {
 		h.Inhibitor = oneLine(m[1])

@@ -34,17 +34,17 @@ func StartScript(task Task, p *homelabv1.Packages, proxy k3s.Proxy) string {
 	case len(p.GetRemovals()) == 0:
 		args = append(args, "--no-remove")
 	}
-	return script([]string{"start"}, fmt.Sprint(task, " ", p.GetUpdates()), proxy.Export()+script([]string{"job"}, args...))
+	return joinScripts([]string{"start"}, fmt.Sprint(task, " ", p.GetUpdates()), proxy.Export()+joinScripts([]string{"job"}, args...))
 }
 
 // AddScript starts a job that installs the named packages.
 func AddScript(names []string, proxy k3s.Proxy) string {
 	args := append([]string{string(Add)}, names...)
-	return script([]string{"start"}, fmt.Sprint(Add, " ", len(names)), proxy.Export()+script([]string{"job"}, args...))
+	return joinScripts([]string{"start"}, fmt.Sprint(Add, " ", len(names)), proxy.Export()+joinScripts([]string{"job"}, args...))
 }
 
 // AwaitScript waits a few seconds for the machine's job, and prints its state. It forgets a job that has ended.
-func AwaitScript() string { return script([]string{"await"}) }
+func AwaitScript() string { return joinScripts([]string{"await"}) }
 
 // JobState is how far a job is.
 type JobState int
@@ -79,12 +79,12 @@ func ParseJob(out []byte) (Job, error) {
 	}
 
 	task, total, _ := strings.Cut(o.value("job"), " ")
-	j := Job{Task: Task(task), Total: int(number(total)), Exit: int(number(o.value("exit")))}
+	j := Job{Task: Task(task), Total: int(numberOrZero(total)), Exit: int(numberOrZero(o.value("exit")))}
 	done := o.value("installed")
 	if j.Task == Download {
 		done = o.value("downloaded")
 	}
-	j.Done = min(int(number(done)), j.Total)
+	j.Done = min(int(numberOrZero(done)), j.Total)
 
 	for line := range strings.Lines(o.value("settings")) {
 		j.NewSettings = append(j.NewSettings, oneLine(line))

@@ -41,7 +41,7 @@ func readKernels(o output) kernels {
 	k := kernels{running: o.value("running"), files: map[string]file{}}
 	k.next = k.running // a machine may get its kernel from outside
 	for _, m := range statLine.FindAllStringSubmatch(o.text("files"), -1) {
-		k.files[m[3]] = file{changed: number(m[1]), bytes: number(m[2])}
+		k.files[m[3]] = file{changed: numberOrZero(m[1]), bytes: numberOrZero(m[2])}
 		version, isKernel := strings.CutPrefix(m[3], kernelFile)
 		if !isKernel || noKernel.MatchString(version) {
 			continue
@@ -59,7 +59,7 @@ func readKernels(o output) kernels {
 		k.pinned = true
 	}
 
-	booted := number(strings.TrimPrefix(o.value("booted"), "btime "))
+	booted := numberOrZero(strings.TrimPrefix(o.value("booted"), "btime "))
 	for name, f := range k.files {
 		// The folder changes when a pin is removed.
 		chooses := name == kernelFile+k.next || name == setUpFile || name == "/etc/default/grub" || strings.HasPrefix(name, "/etc/kernel")
@@ -102,13 +102,13 @@ func KernelWaits(p *homelabv1.Packages) bool {
 
 var seriesPart = regexp.MustCompile(`^\d+\.\d+`)
 
-// series returns 6.8 for 6.8.12-9-pve.
-func series(kernel string) string { return seriesPart.FindString(kernel) }
+// kernelSeries returns 6.8 for 6.8.12-9-pve.
+func kernelSeries(kernel string) string { return seriesPart.FindString(kernel) }
 
-func (k kernels) ofProxmox() bool { return strings.HasSuffix(k.running, "-pve") }
+func (k kernels) isProxmoxKernel() bool { return strings.HasSuffix(k.running, "-pve") }
 
-// onlyOlder reports whether there are kernels among the packages, and all are older than the running one.
-func (k kernels) onlyOlder(names []string) bool {
+// areAllOlder reports whether there are kernels among the packages, and all are older than the running one.
+func (k kernels) areAllOlder(names []string) bool {
 	var newest string
 	for _, name := range names {
 		if m := aptKernel.FindStringSubmatch(name); m != nil && CompareKernels(m[1], newest) > 0 {
@@ -118,27 +118,27 @@ func (k kernels) onlyOlder(names []string) bool {
 	return newest != "" && CompareKernels(newest, k.running) < 0
 }
 
-// number returns 0 for a text that is no number.
-func number(text string) int64 {
+// numberOrZero returns 0 for a text that is no number.
+func numberOrZero(text string) int64 {
 	n, _ := strconv.ParseInt(text, 10, 64)
 	return n
 }
 
 func (k kernels) differ() bool { return k.running != "" && k.next != k.running }
 
-func (k kernels) difference() string {
+func (k kernels) describeDifference() string {
 	if k.pinned {
 		return fmt.Sprintf("kernel %s is pinned, but %s is running", k.next, k.running)
 	}
 	return fmt.Sprintf("kernel %s is installed, but %s is running", k.next, k.running)
 }
 
-// didNotBoot describes a kernel that has had its reboot, and does not run.
-func (k kernels) didNotBoot() string {
+// describeFailedBoot describes a kernel that has had its reboot, and does not run.
+func (k kernels) describeFailedBoot() string {
 	if !k.differ() || k.chosenSinceBoot {
 		return ""
 	}
-	return k.difference() + ", although the machine has booted since"
+	return k.describeDifference() + ", although the machine has booted since"
 }
 
 var (
@@ -147,10 +147,10 @@ var (
 	kernelAsker = regexp.MustCompile(`^(linux-(image|base)|proxmox-kernel|pve-kernel)`)
 )
 
-// rebootNeeded says why the machine needs a reboot, or returns "". Each reason ends with the next boot.
-func rebootNeeded(o output, k kernels) string {
+// whyRebootNeeded says why the machine needs a reboot, or returns "". Each reason ends with the next boot.
+func whyRebootNeeded(o output, k kernels) string {
 	if k.differ() && k.chosenSinceBoot {
-		return k.difference() // Proxmox writes no /run/reboot-required, and Debian only with unattended-upgrades
+		return k.describeDifference() // Proxmox writes no /run/reboot-required, and Debian only with unattended-upgrades
 	}
 
 	askers := strings.Fields(o.value("askers"))
@@ -160,7 +160,7 @@ func rebootNeeded(o output, k kernels) string {
 	for _, m := range dnfAsker.FindAllStringSubmatch(o.text("restart"), -1) {
 		askers = append(askers, m[1])
 	}
-	if k.pinned || k.onlyOlder(askers) {
+	if k.pinned || k.areAllOlder(askers) {
 		askers = slices.DeleteFunc(askers, kernelAsker.MatchString)
 	}
 
@@ -179,7 +179,7 @@ func CompareKernels(a, b string) int {
 		if part[0] > '9' {
 			return -1
 		}
-		return number(part)
+		return numberOrZero(part)
 	}
 	return slices.CompareFunc(versionPart.FindAllString(a, -1), versionPart.FindAllString(b, -1), func(x, y string) int {
 		return cmp.Or(cmp.Compare(rank(x), rank(y)), strings.Compare(x, y))

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-func TestOnlyNamedKernelsThatNothingNeedsAreRemoved(t *testing.T) {
+func TestKernelsAreRemovedOnlyIfNamedAndUnneeded(t *testing.T) {
 	const oldest = "linux-image-6.8.0-1-generic linux-modules-6.8.0-1-generic linux-headers-6.8.0-1"
 	named := []string{"6.8.0-1-generic", "6.8.0-10-generic", "6.8.0-11-generic"}
 	base := sections{"running": "6.8.0-11-generic", "unneeded": "Remv libfoo-6.8 [1]\n"}
@@ -62,7 +62,7 @@ func TestLoadedModulesMustBeInTheNextKernel(t *testing.T) {
 	}
 
 	inRoot := strings.NewReplacer(" /lib/", " "+root+"/lib/", " /proc/", " "+root+"/proc/", " /var/", " "+root+"/var/", "has dkms", "false")
-	out, err := exec.CommandContext(t.Context(), "sh", "-c", inRoot.Replace(script([]string{"modules"}))).Output()
+	out, err := exec.CommandContext(t.Context(), "sh", "-c", inRoot.Replace(joinScripts([]string{"modules"}))).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,27 +79,27 @@ func TestLoadedModulesMustBeInTheNextKernel(t *testing.T) {
 	}
 }
 
-func TestAKernelThatWillNotBootAsksForNoReboot(t *testing.T) {
+func TestKernelThatWillNotBootNeedsNoReboot(t *testing.T) {
 	const newer = "2000 1 /boot/vmlinuz-6.8.12-10-pve"
 	for _, output := range []sections{
 		{"files": "2000 1 /run/reboot-required", "askers": "linux-image-5.15.0-9-generic\nlinux-base"},
 		{"files": newer, "grub": "GRUB_DEFAULT=0\nGRUB_DEFAULT='Advanced>Linux 6.8.12-9-pve' # for the NIC"},
 		{"files": newer, "grub": "GRUB_DEFAULT=saved\nsaved_entry=gnulinux-advanced-ab>gnulinux-6.8.12-9-pve-advanced-ab"},
 	} {
-		if why := reading(t, output).Packages.GetRebootNeeded(); why != "" {
+		if why := newReading(t, output).Packages.GetRebootNeeded(); why != "" {
 			t.Errorf("%v: reason for a reboot = %q, want none", output, why)
 		}
 	}
 }
 
-func TestNothingPendingIsNotAlwaysUpToDate(t *testing.T) {
+func TestEmptyUpdateListIsNotAlwaysUpToDate(t *testing.T) {
 	const versions = ":\n  Installed: 9\n  Candidate: 9\n  Version table:\n *** 9 100\n        100 /var/lib/dpkg/status\n"
-	r := reading(t, sections{"apt": "", "offers": "pve-manager" + versions + "base-files" + versions + "     8 500\n        500 mirror+file:/etc/apt/m stable/main"})
+	r := newReading(t, sections{"apt": "", "offers": "pve-manager" + versions + "base-files" + versions + "     8 500\n        500 mirror+file:/etc/apt/m stable/main"})
 	if got := r.Packages.GetNotOffered(); !slices.Equal(got, []string{"pve-manager"}) {
 		t.Errorf("not offered: %v", got)
 	}
 
-	r = reading(t, sections{"dnf": "", "duplicates 1": "app-1-1.noarch is a duplicate with app-2-1.noarch"})
+	r = newReading(t, sections{"dnf": "", "duplicates 1": "app-1-1.noarch is a duplicate with app-2-1.noarch"})
 	if !r.Packages.GetUnfinished() {
 		t.Errorf("packages with duplicates = %v, want them unfinished", r.Packages)
 	}

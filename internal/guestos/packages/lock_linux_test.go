@@ -10,11 +10,11 @@ import (
 	"testing"
 )
 
-func TestTheScriptNamesOnlyAProcessThatHoldsTheLock(t *testing.T) {
+func TestScriptNamesOnlyTheLockHolder(t *testing.T) {
 	for _, name := range []string{"lock", "lock-frontend"} {
 		dir := t.TempDir()
 		lockers := func() string {
-			text := strings.ReplaceAll(script([]string{"system"}), "/var/lib/dpkg", dir) + "\nsection test lockers"
+			text := strings.ReplaceAll(joinScripts([]string{"system"}), "/var/lib/dpkg", dir) + "\nsection test lockers"
 			out, _ := exec.CommandContext(t.Context(), "sh", "-c", text).Output()
 			o, err := parseOutput(out, "test")
 			if err != nil {

@@ -43,15 +43,15 @@ func readModules(o output, k kernels) modules {
 	if o["dkms"].Exit != 0 {
 		m.unknown = fmt.Sprintf("dkms status: exit %d: %s", o["dkms"].Exit, firstError(o.text("dkms")))
 	}
-	m.dkms = slices.DeleteFunc(notBuiltFor(o, k.next), func(d dkmsModule) bool { return d.installedFor != k.running })
+	m.dkms = slices.DeleteFunc(unbuiltModules(o, k.next), func(d dkmsModule) bool { return d.installedFor != k.running })
 	hasExtra := func(kernel string) bool { return strings.Contains(o.text("extras"), "-extra-"+kernel+".list") }
 	m.needsExtra = hasExtra(k.running) && !hasExtra(k.next)
-	m.loaded = m.lost(o)
+	m.loaded = m.missingInNextKernel(o)
 	return m
 }
 
-// notBuiltFor returns the lines of the DKMS modules that a kernel has in no version.
-func notBuiltFor(o output, kernel string) (all []dkmsModule) {
+// unbuiltModules returns the lines of the DKMS modules that a kernel has in no version.
+func unbuiltModules(o output, kernel string) (all []dkmsModule) {
 	built := map[string]bool{}
 	for _, line := range dkmsLine.FindAllStringSubmatch(o.text("dkms"), -1) {
 		d := dkmsModule{name: oneLine(line[1]), version: oneLine(line[2])}
@@ -64,9 +64,9 @@ func notBuiltFor(o output, kernel string) (all []dkmsModule) {
 	return slices.DeleteFunc(all, func(d dkmsModule) bool { return built[d.name] })
 }
 
-// lost returns the loaded modules that the next kernel lacks. Another series may have its own drivers under other names, and so
+// missingInNextKernel returns the loaded modules that the next kernel lacks. Another series may have its own drivers under other names, and so
 // may a minor release of RHEL. Their absence proves nothing there.
-func (m modules) lost(o output) (names []string) {
+func (m modules) missingInNextKernel(o output) (names []string) {
 	type key struct{ kernel, name string }
 	files := map[key]string{}
 	for _, f := range moduleFile.FindAllStringSubmatch(o.text("modules"), -1) {
@@ -74,7 +74,7 @@ func (m modules) lost(o output) (names []string) {
 	}
 
 	k := m.kernels
-	sameNames := m.usesApt && series(k.running) == series(k.next)
+	sameNames := m.usesApt && kernelSeries(k.running) == kernelSeries(k.next)
 	for _, line := range loadedLine.FindAllStringSubmatch(o.value("loaded"), -1) {
 		file := files[key{k.running, line[1]}]
 		missing := file != "" && files[key{k.next, line[1]}] == ""
@@ -108,7 +108,7 @@ func (m modules) advice() string {
 	machine := "guest"
 	headers := "dnf install kernel-devel-"
 	switch {
-	case k.ofProxmox():
+	case k.isProxmoxKernel():
 		machine = "host"
 		headers = "apt install proxmox-headers-"
 	case m.usesApt:
@@ -122,7 +122,7 @@ func (m modules) advice() string {
 		ways = "repair DKMS on that machine"
 	case len(m.dkms) > 0:
 		lack = "DKMS has not built " + human.Abbreviate(namesOf(m.dkms), 5) + " for it"
-		ways = fmt.Sprintf("to build the module, run on that machine: %s%s && dkms autoinstall -k %[2]s; to remove the module: %s", headers, k.next, m.dkms[0].removal())
+		ways = fmt.Sprintf("to build the module, run on that machine: %s%s && dkms autoinstall -k %[2]s; to remove the module: %s", headers, k.next, m.dkms[0].removeCommand())
 	case len(m.loaded) > 0:
 		lack = "lacks the loaded module " + human.Abbreviate(m.loaded, 5)
 		ways = "install the module for that kernel"
@@ -134,25 +134,27 @@ func (m modules) advice() string {
 		return ""
 	}
 
-	if k.ofProxmox() {
+	if k.isProxmoxKernel() {
 		ways += "; or to keep the running kernel: proxmox-boot-tool kernel pin " + k.running
 	}
 	return fmt.Sprintf("kernel %s boots next, and %s, so do not reboot this %s; %s", k.next, lack, machine, ways)
 }
 
-func (d dkmsModule) removal() string { return "dkms remove " + d.name + "/" + d.version + " --all" }
+func (d dkmsModule) removeCommand() string {
+	return "dkms remove " + d.name + "/" + d.version + " --all"
+}
 
 // failedBuild describes a kernel that is not set up, and that lacks a DKMS module, or returns "". dpkg repeats the build at each
 // run, also if another kernel is pinned.
 func failedBuild(o output, k kernels) string {
 	for _, kernel := range k.installed {
-		missing := notBuiltFor(o, kernel)
+		missing := unbuiltModules(o, kernel)
 		if len(missing) == 0 || !strings.Contains(o.text("unfinished"), "-"+kernel) {
 			continue
 		}
 		text := fmt.Sprintf("kernel %s cannot be configured, because the DKMS module %s does not build for it; install a newer version of the module; to remove the module, run on that machine: %s",
-			kernel, human.Abbreviate(namesOf(missing), 5), missing[0].removal())
-		if k.ofProxmox() {
+			kernel, human.Abbreviate(namesOf(missing), 5), missing[0].removeCommand())
+		if k.isProxmoxKernel() {
 			text += "; or to keep the module and the running kernel: proxmox-boot-tool kernel pin " + k.running +
 				" && touch /etc/dkms/no-autoinstall && dpkg --configure -a && rm /etc/dkms/no-autoinstall"
 		}

@@ -16,8 +16,8 @@ import (
 //go:embed scripts/*.sh
 var scripts embed.FS
 
-// script joins the named files to one script, which gets the arguments.
-func script(names []string, args ...string) string {
+// joinScripts joins the named files to one script, which gets the arguments.
+func joinScripts(names []string, args ...string) string {
 	var text []byte
 	for _, name := range append([]string{"common"}, names...) {
 		file, err := scripts.ReadFile("scripts/" + name + ".sh")
@@ -59,8 +59,8 @@ func (o output) value(name string) string {
 	return o.text(name)
 }
 
-// unitRuns reads the output of systemctl is-active.
-func (o output) unitRuns(name string) bool {
+// isUnitActive reads the output of systemctl is-active.
+func (o output) isUnitActive(name string) bool {
 	return o.text(name) == "active" || o.text(name) == "activating"
 }
 

@@ -25,8 +25,8 @@ func (s sections) bytes() (out []byte) {
 	return out
 }
 
-// reading is that of a machine that booted kernel 6.8.12-9-pve at second 1000.
-func reading(t *testing.T, s sections) Reading {
+// newReading is that of a machine that booted kernel 6.8.12-9-pve at second 1000.
+func newReading(t *testing.T, s sections) Reading {
 	t.Helper()
 	all := sections{"booted": "btime 1000", "running": "6.8.12-9-pve", "end": ""}
 	maps.Copy(all, s)
@@ -57,7 +57,7 @@ Install  2 Packages
 
 Operation aborted.`
 
-func TestASimulationIsRead(t *testing.T) {
+func TestSimulationIsParsed(t *testing.T) {
 	yes := fact.Yes("")
 	for name, c := range map[string]struct {
 		output sections
@@ -94,7 +94,7 @@ Conf base-files (12.4+deb12u11 Debian:12.11/stable [amd64])`}, &homelabv1.Packag
 		"neither": {nil, &homelabv1.Packages{Known: fact.No("neither apt nor dnf is installed")}},
 	} {
 		c.want.RunningKernel = "6.8.12-9-pve"
-		if diff := cmp.Diff(c.want, reading(t, c.output).Packages, protocmp.Transform()); diff != "" {
+		if diff := cmp.Diff(c.want, newReading(t, c.output).Packages, protocmp.Transform()); diff != "" {
 			t.Errorf("%s: packages (-want +got):\n%s", name, diff)
 		}
 	}
@@ -104,7 +104,7 @@ Conf base-files (12.4+deb12u11 Debian:12.11/stable [amd64])`}, &homelabv1.Packag
 	}
 }
 
-func TestAKernelAsksForOneReboot(t *testing.T) {
+func TestKernelNeedsOneReboot(t *testing.T) {
 	const (
 		running   = "500 1 /boot/vmlinuz-6.8.12-9-pve\n"
 		newer     = running + "2000 1 /boot/vmlinuz-6.8.12-10-pve\n"
@@ -132,7 +132,7 @@ func TestAKernelAsksForOneReboot(t *testing.T) {
 		"dnf asks":           {output: sections{"restart 1": "Core libraries or services have been updated since boot-up:\n  * glibc\n\nReboot is required"}, needed: "an update of glibc takes effect at the next boot"},
 		"its plugin missing": {output: sections{"restart 1": "No such command: needs-restarting. Please use /usr/bin/dnf --help"}},
 	} {
-		p := reading(t, c.output).Packages
+		p := newReading(t, c.output).Packages
 		if got := p.GetRebootNeeded(); got != c.needed {
 			t.Errorf("%s: reason for a reboot = %q, want %q", name, got, c.needed)
 		}
@@ -143,7 +143,7 @@ func TestAKernelAsksForOneReboot(t *testing.T) {
 }
 
 func TestLacksIgnoresVersionsReleasedDuringTheUpdate(t *testing.T) {
-	after := reading(t, sections{"apt": "Inst a [1] (2 test [all])\nInst b [2] (3 test [all])"})
+	after := newReading(t, sections{"apt": "Inst a [1] (2 test [all])\nInst b [2] (3 test [all])"})
 	if got := after.Lacks(&homelabv1.Packages{Versions: []string{"a=2", "b=2"}}); !slices.Equal(got, []string{"a=2"}) {
 		t.Errorf("Lacks = %q, want only a=2", got)
 	}
@@ -163,7 +163,7 @@ func TestKernelsAreOrdered(t *testing.T) {
 	}
 }
 
-func TestAnUpdateNeedsSpace(t *testing.T) {
+func TestUpdateNeedsSpace(t *testing.T) {
 	df := func(freeMiB int) string {
 		return fmt.Sprintf("Filesystem 1024-blocks Used Available Capacity Mounted on\n/dev/sda1 9999999 1 %d 1%% /", freeMiB<<10)
 	}
@@ -172,7 +172,7 @@ func TestAnUpdateNeedsSpace(t *testing.T) {
 		usr, boot int
 		refusal   string
 	}{{2000, 200, ""}, {800, 200, "the update needs"}, {2000, 60, "the new kernel needs"}} {
-		r := reading(t, sections{
+		r := newReading(t, sections{
 			"apt":      "Inst linux-image-6.8.0-90-generic (6.8.0-90.91 Ubuntu [amd64])",
 			"sizes":    "Need to get 150 MB/180 MB of archives.\nAfter this operation, 550.5 MB of additional disk space will be used.",
 			"files":    "1 15000000 /boot/vmlinuz-6.8.12-9-pve\n1 60000000 /boot/initrd.img-6.8.12-9-pve",
@@ -188,7 +188,7 @@ func TestAnUpdateNeedsSpace(t *testing.T) {
 	}
 }
 
-func TestARefreshNamesItsFailureWithoutSecrets(t *testing.T) {
+func TestRefreshFailureOmitsSecrets(t *testing.T) {
 	for output, want := range map[string]string{
 		"E: Failed to fetch https://me:p@ss@repo.example/debian/dists/trixie/InRelease  403  Forbidden [IP: 192.0.2.1 443]":               "repository https://repo.example/debian fails: 403 Forbidden",
 		"E: The repository 'https://me:pass@repo.example/debian sid Release' does not have a Release file.":                               "the package lists cannot be refreshed: The repository 'https://repo.example/debian sid Release' does not have a Release file",
@@ -213,7 +213,7 @@ func TestARefreshNamesItsFailureWithoutSecrets(t *testing.T) {
 	}
 }
 
-func TestAModuleMustBeInstalledForTheNextKernel(t *testing.T) {
+func TestModuleMustBeInstalledForNextKernel(t *testing.T) {
 	h, err := ParseHost(sections{
 		"running": "6.8.12-9-pve", "files": "1 1 /boot/vmlinuz-6.8.12-10-pve", "reboot 3": "inactive",
 		"dkms": `gasket/1.0, 6.8.12-9-pve, x86_64: installed
@@ -252,7 +252,7 @@ func TestNewReleaseIsFoundWhilePveManagerIsHeld(t *testing.T) {
 		"no candidate":       {library, "(none)", ""},
 		"nothing to install": {"", "9.0.3", ""},
 	} {
-		r := reading(t, sections{"apt": c.simulation, "offers": offers(c.candidate)})
+		r := newReading(t, sections{"apt": c.simulation, "offers": offers(c.candidate)})
 		if got := r.Packages.GetNewRelease(); got != c.want {
 			t.Errorf("%s: new release = %q, want %q", name, got, c.want)
 		}

@@ -16,9 +16,9 @@ import (
 // adds what Reading.Refusal and Reading.Downloaded need, and leaves out what only a plan needs.
 func ReadScript(withSpace bool) string {
 	if withSpace {
-		return script([]string{"system", "modules", "simulate"}, "space")
+		return joinScripts([]string{"system", "modules", "simulate"}, "space")
 	}
-	return script([]string{"system", "modules", "simulate"}, "")
+	return joinScripts([]string{"system", "modules", "simulate"}, "")
 }
 
 // Reading is the result of ReadScript.
@@ -57,7 +57,7 @@ func ParseReading(out []byte) (Reading, error) {
 
 	k := readKernels(o)
 	p := &homelabv1.Packages{
-		Known: fact.Yes(""), Unfinished: unfinished(o), KernelPinned: k.pinned, RebootNeeded: rebootNeeded(o, k), OldKernel: k.didNotBoot(),
+		Known: fact.Yes(""), Unfinished: isUpdateUnfinished(o), KernelPinned: k.pinned, RebootNeeded: whyRebootNeeded(o, k), OldKernel: k.describeFailedBoot(),
 	}
 	p.RunningKernel = oneLine(k.running)
 	if k.differ() {
@@ -77,11 +77,11 @@ func ParseReading(out []byte) (Reading, error) {
 	}
 	t.describe(p)
 
-	if p.LockedBy = lockedBy(o); p.GetLockedBy() != "" {
+	if p.LockedBy = lockHolder(o); p.GetLockedBy() != "" {
 		p.Unfinished = false
 	}
 
-	p.NotOffered = notOffered(o)
+	p.NotOffered = localOnlyPackages(o)
 	bootsAnother := NewKernel(p) != "" || (KernelWaits(p) && !k.pinned)
 	p.UnneededKernels = unneededKernels(o, k, bootsAnother)
 	p.BootObstacle = readModules(o, k).advice()
@@ -99,12 +99,12 @@ func ParseReading(out []byte) (Reading, error) {
 	}, nil
 }
 
-func unfinished(o output) bool { return o.unitRuns("unit") || o.text("unfinished") != "" }
+func isUpdateUnfinished(o output) bool { return o.isUnitActive("unit") || o.text("unfinished") != "" }
 
-// lockedBy names the program that holds dpkg's lock, or returns "". An update of ours counts as unfinished instead, so that
+// lockHolder names the program that holds dpkg's lock, or returns "". An update of ours counts as unfinished instead, so that
 // the next one follows its job.
-func lockedBy(o output) string {
-	if o.unitRuns("unit") {
+func lockHolder(o output) string {
+	if o.isUnitActive("unit") {
 		return ""
 	}
 	return oneLine(human.FirstLine(cmp.Or(o.text("lockers"), o.text("lockers-before"))))
@@ -178,5 +178,5 @@ func (r Reading) Refusal(confirmed *homelabv1.Packages) string {
 	case !r.Pending():
 		return ""
 	}
-	return r.space.lack(p.GetKernel() != "")
+	return r.space.describeShortage(p.GetKernel() != "")
 }

@@ -11,7 +11,7 @@ import (
 // RefreshScript downloads the lists of packages. It does nothing if the machine's repositories are those of an earlier
 // Refresh. repositories may be empty.
 func RefreshScript(proxy k3s.Proxy, repositories string) string {
-	return proxy.Export() + script([]string{"refresh"}, repositories)
+	return proxy.Export() + joinScripts([]string{"refresh"}, repositories)
 }
 
 // Refresh is the result of RefreshScript.

@@ -40,7 +40,7 @@ func readSpace(o output, k kernels) space {
 
 	free := func(section string) int64 {
 		if m := dfRow.FindStringSubmatch(o.value(section)); m != nil {
-			return number(m[1]) << 10
+			return numberOrZero(m[1]) << 10
 		}
 		return -1
 	}
@@ -60,8 +60,8 @@ func readSpace(o output, k kernels) space {
 	}
 }
 
-// lack describes the file system that is too full, or returns "".
-func (s space) lack(newKernel bool) string {
+// describeShortage describes the file system that is too full, or returns "".
+func (s space) describeShortage(newKernel bool) string {
 	switch needed := s.download + s.growth + unpackMargin; {
 	case s.freeUsr >= 0 && s.freeUsr < needed:
 		return fmt.Sprintf("the update needs %s, and the system disk has %s free; free some space there", human.Size(needed), human.SizeBelow(s.freeUsr, needed))

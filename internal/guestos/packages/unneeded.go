@@ -10,7 +10,9 @@ import (
 )
 
 // UnneededScript prints what apt no longer needs, and what a removal of the packages would do. It changes nothing.
-func UnneededScript(names ...string) string { return script([]string{"system", "unneeded"}, names...) }
+func UnneededScript(names ...string) string {
+	return joinScripts([]string{"system", "unneeded"}, names...)
+}
 
 // Unneeded is the result of UnneededScript.
 type Unneeded struct {
@@ -27,13 +29,13 @@ func ParseUnneeded(out []byte, named []string) (u Unneeded, err error) {
 		return u, err
 	}
 	k := readKernels(o)
-	if k.differ() || unfinished(o) {
+	if k.differ() || isUpdateUnfinished(o) {
 		return u, nil
 	}
 
 	u.Kernels = slices.DeleteFunc(unneededKernels(o, k, false), func(kernel string) bool { return !slices.Contains(named, kernel) })
 	for _, name := range removalsIn(o.value("unneeded")) {
-		if slices.ContainsFunc(u.Kernels, func(kernel string) bool { return belongsTo(name, kernel) }) {
+		if slices.ContainsFunc(u.Kernels, func(kernel string) bool { return belongsToKernel(name, kernel) }) {
 			u.Packages = append(u.Packages, name)
 		}
 	}
@@ -76,9 +78,9 @@ var (
 	flavour    = regexp.MustCompile(`(-[a-z][a-z0-9]*)+$`)
 )
 
-// belongsTo reports whether a package has a kernel's image, modules, headers or tools, or stands for its series.
-func belongsTo(name, kernel string) bool {
+// belongsToKernel reports whether a package has a kernel's image, modules, headers or tools, or stands for its series.
+func belongsToKernel(name, kernel string) bool {
 	name = partSuffix.ReplaceAllString(name, "")
-	versions := []string{kernel, flavour.ReplaceAllString(kernel, ""), series(kernel)}
+	versions := []string{kernel, flavour.ReplaceAllString(kernel, ""), kernelSeries(kernel)}
 	return kernelPart.MatchString(name) && slices.ContainsFunc(versions, func(v string) bool { return strings.HasSuffix(name, "-"+v) })
 }

@@ -27,25 +27,25 @@ type selector struct {
 }
 
 func (s *selector) matches(labels map[string]string) bool {
-	return s != nil && hasLabels(labels, s.MatchLabels) && allMet(s.MatchExpressions, labels)
+	return s != nil && hasLabels(labels, s.MatchLabels) && areAllMet(s.MatchExpressions, labels)
 }
 
 func (b *Budget) selects(p *Pod) bool {
 	return b.Metadata.Namespace == p.Metadata.Namespace && b.Spec.Selector.matches(p.Metadata.Labels)
 }
 
-// covered reports whether the budget selected a pod before its isolation.
-func (b *Budget) covered(p *Pod) bool {
-	return b.Metadata.Namespace == p.Metadata.Namespace && b.Spec.Selector.matches(p.labelsAfter(p.move().Labels))
+// selectedBeforeIsolation reports whether the budget selected a pod before its isolation.
+func (b *Budget) selectedBeforeIsolation(p *Pod) bool {
+	return b.Metadata.Namespace == p.Metadata.Namespace && b.Spec.Selector.matches(p.labelsAfter(p.moveRecord().Labels))
 }
 
 // countsTooMany reports whether the status of a budget includes a pod that has left it.
 func (c *Cluster) countsTooMany(b *Budget) bool {
-	healthy := filter(c.Pods, func(p *Pod) bool { return b.selects(p) && p.live() && p.hasReadyCondition() })
+	healthy := filterPods(c.Pods, func(p *Pod) bool { return b.selects(p) && p.isLive() && p.hasReadyCondition() })
 	return b.Status.CurrentHealthy > len(healthy)
 }
 
-func (b *Budget) outdated() bool { return b.Status.ObservedGeneration < b.Metadata.Generation }
+func (b *Budget) isOutdated() bool { return b.Status.ObservedGeneration < b.Metadata.Generation }
 
 // countsFinishedPods reports whether ExpectedPods includes finished pods, such as those that a node's shutdown leaves behind.
 // Kubernetes counts the selected pods if minAvailable is a number, and the workload's replicas otherwise.
@@ -62,7 +62,7 @@ func (b *Budget) releasesUnready() bool {
 
 // budgetsOf returns the budgets that count when a pod is evicted.
 func (c *Cluster) budgetsOf(p *Pod) (all []*Budget) {
-	if !p.live() || p.Status.Phase == "Pending" {
+	if !p.isLive() || p.Status.Phase == "Pending" {
 		return nil
 	}
 	for i := range c.Budgets {
@@ -73,16 +73,16 @@ func (c *Cluster) budgetsOf(p *Pod) (all []*Budget) {
 	return all
 }
 
-// keptBy returns the budgets that prevent the eviction of a pod now. Kubernetes evicts no pod that has two, even if both are open.
+// blockingBudgets returns the budgets that prevent the eviction of a pod now. Kubernetes evicts no pod that has two, even if both are open.
 // An isolated pod reserves its budget, whose status may still count that pod.
-func (c *Cluster) keptBy(p *Pod) []*Budget {
+func (c *Cluster) blockingBudgets(p *Pod) []*Budget {
 	all := c.budgetsOf(p)
 	if len(all) != 1 {
 		return all
 	}
 	b := all[0]
-	reserved := slices.ContainsFunc(c.Pods, func(other *Pod) bool { return other != p && other.Isolated() && b.covered(other) })
-	open := b.Status.DisruptionsAllowed > 0 && !b.outdated() && !reserved
+	reserved := slices.ContainsFunc(c.Pods, func(other *Pod) bool { return other != p && other.Isolated() && b.selectedBeforeIsolation(other) })
+	open := b.Status.DisruptionsAllowed > 0 && !b.isOutdated() && !reserved
 	if open || (!p.hasReadyCondition() && b.releasesUnready()) {
 		return nil
 	}
@@ -97,21 +97,21 @@ func (c *Cluster) canOpen(keepers []*Budget) bool {
 	}
 
 	b := keepers[0]
-	stuck := filter(filter(c.Pods, b.selects), func(p *Pod) bool {
-		if p.finished() {
+	stuck := filterPods(filterPods(c.Pods, b.selects), func(p *Pod) bool {
+		if p.isFinished() {
 			return b.countsFinishedPods()
 		}
-		return p.live() && c.lacksNode(p)
+		return p.isLive() && c.lacksNode(p)
 	})
-	return b.outdated() || b.Status.ExpectedPods-len(stuck) > b.Status.DesiredHealthy
+	return b.isOutdated() || b.Status.ExpectedPods-len(stuck) > b.Status.DesiredHealthy
 }
 
-// keptAmong is keptBy, and also returns a budget that is open, but would close for good: it has more stranded pods than it lets go.
-func (c *Cluster) keptAmong(p *Pod, stranded []*Pod) []*Budget {
+// blockingOrClosingBudgets is blockingBudgets, and also returns a budget that is open, but would close for good: it has more stranded pods than it lets go.
+func (c *Cluster) blockingOrClosingBudgets(p *Pod, stranded []*Pod) []*Budget {
 	all := c.budgetsOf(p)
-	stranded = filter(stranded, c.serves)
-	if len(all) == 1 && slices.Contains(stranded, p) && len(filter(stranded, all[0].selects)) > all[0].Status.DisruptionsAllowed {
+	stranded = filterPods(stranded, c.isServing)
+	if len(all) == 1 && slices.Contains(stranded, p) && len(filterPods(stranded, all[0].selects)) > all[0].Status.DisruptionsAllowed {
 		return all
 	}
-	return c.keptBy(p)
+	return c.blockingBudgets(p)
 }

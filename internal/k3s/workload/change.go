@@ -42,8 +42,8 @@ func changeTaint(node string, taint k3s.Setting) Change {
 	return Change{Taint, node, node, k3s.LabelScript("taint", node, []k3s.Setting{taint})}
 }
 
-// refresh makes Kubernetes compute the status of the budget, which it does not do when a pod loses a label (seen in 1.34).
-func (b *Budget) refresh() Change {
+// refreshChange makes Kubernetes compute the status of the budget, which it does not do when a pod loses a label (seen in 1.34).
+func (b *Budget) refreshChange() Change {
 	annotate := func(value *string) string {
 		return k3s.PatchScript("pdb", b.Metadata.ObjectRef, k3s.MetadataPatch{Annotations: k3s.Patch{moveAnnotation: value}})
 	}
@@ -55,39 +55,39 @@ func (p *Pod) Evict() Change {
 	return Change{Evict, p.Path(), p.Spec.NodeName, k3s.EvictScript(p.Metadata.ObjectRef)}
 }
 
-func (p *Pod) release(ready int) Change {
+func (p *Pod) releaseChange(ready int) Change {
 	m := move{Ready: ready}
 	if own, has := p.Metadata.Annotations[argoAnnotation]; has {
 		m.Argo = &own
 	}
-	return p.patch(Release, p.renameLabel(HashLabel, ReleasedLabel), m.annotations())
+	return p.patchChange(Release, p.renameLabel(HashLabel, ReleasedLabel), m.annotations())
 }
 
-func (p *Pod) restore() Change {
-	return p.patch(Restore, p.renameLabel(ReleasedLabel, HashLabel), k3s.Patch{moveAnnotation: nil, argoAnnotation: p.move().Argo})
+func (p *Pod) restoreChange() Change {
+	return p.patchChange(Restore, p.renameLabel(ReleasedLabel, HashLabel), k3s.Patch{moveAnnotation: nil, argoAnnotation: p.moveRecord().Argo})
 }
 
-// isolate asks the pod's budget first, because the budget may not select the pod afterwards.
-func (p *Pod) isolate(removal k3s.Patch) Change {
-	m := p.move()
+// isolateChange asks the pod's budget first, because the budget may not select the pod afterwards.
+func (p *Pod) isolateChange(removal k3s.Patch) Change {
+	m := p.moveRecord()
 	m.Labels = k3s.Patch{}
 	for key := range removal {
 		m.Labels[key] = new(p.Metadata.Labels[key])
 	}
 
-	change := p.patch(Isolate, removal, m.annotations())
+	change := p.patchChange(Isolate, removal, m.annotations())
 	change.Script = k3s.MayEvictScript(p.Metadata.ObjectRef) + change.Script
 	return change
 }
 
 // Reconnect returns the change that gives an isolated pod its labels back.
 func (p *Pod) Reconnect() Change {
-	m := p.move()
+	m := p.moveRecord()
 	m.Labels = nil
-	return p.patch(Reconnect, p.move().Labels, m.annotations())
+	return p.patchChange(Reconnect, p.moveRecord().Labels, m.annotations())
 }
 
-func (p *Pod) patch(verb Verb, labels, annotations k3s.Patch) Change {
+func (p *Pod) patchChange(verb Verb, labels, annotations k3s.Patch) Change {
 	patch := k3s.MetadataPatch{ResourceVersion: p.Metadata.ResourceVersion, Labels: labels, Annotations: annotations}
 	return Change{verb, p.Path(), p.Spec.NodeName, k3s.PatchScript("pod", p.Metadata.ObjectRef, patch)}
 }

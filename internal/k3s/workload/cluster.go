@@ -101,24 +101,24 @@ func (all conditions) get(name string) condition {
 	return condition{}
 }
 
-// byWorkload returns the pods of each workload that have not finished, in the order of Kubernetes' list.
-func (c *Cluster) byWorkload() map[ID][]*Pod {
+// podsByWorkload returns the pods of each workload that have not finished, in the order of Kubernetes' list.
+func (c *Cluster) podsByWorkload() map[ID][]*Pod {
 	all := map[ID][]*Pod{}
 	for _, p := range c.Pods {
 		id, ok := p.workload()
-		if ok && !p.finished() {
+		if ok && !p.isFinished() {
 			all[id] = append(all[id], p)
 		}
 	}
 	return all
 }
 
-// serves reports whether a pod takes requests. The status of a pod on a dead Node is old.
-func (c *Cluster) serves(p *Pod) bool {
-	return p.ready(c.Now) && c.node(p.Spec.NodeName).ready()
+// isServing reports whether a pod takes requests. The status of a pod on a dead Node is old.
+func (c *Cluster) isServing(p *Pod) bool {
+	return p.isReady(c.Now) && c.node(p.Spec.NodeName).isReady()
 }
 
-func filter(pods []*Pod, keep func(*Pod) bool) (kept []*Pod) {
+func filterPods(pods []*Pod, keep func(*Pod) bool) (kept []*Pod) {
 	for _, p := range pods {
 		if keep(p) {
 			kept = append(kept, p)
@@ -127,11 +127,11 @@ func filter(pods []*Pod, keep func(*Pod) bool) (kept []*Pod) {
 	return kept
 }
 
-func onNodes(pods []*Pod, nodes []string) []*Pod {
-	return filter(pods, func(p *Pod) bool { return slices.Contains(nodes, p.Spec.NodeName) })
+func podsOnNodes(pods []*Pod, nodes []string) []*Pod {
+	return filterPods(pods, func(p *Pod) bool { return slices.Contains(nodes, p.Spec.NodeName) })
 }
 
-func paths(pods []*Pod) (all []string) {
+func podPaths(pods []*Pod) (all []string) {
 	for _, p := range pods {
 		all = append(all, p.Path())
 	}

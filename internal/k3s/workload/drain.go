@@ -22,13 +22,13 @@ type Drain struct {
 func (d *Drain) PodsAhead(c *Cluster) RemainingPods {
 	pods := d.podsOn(c, d.Outage.GetNodes()...)
 	last := d.lastPods(c)
-	waitsForOthers := len(onNodes(last, []string{d.Node})) > 0
+	waitsForOthers := len(podsOnNodes(last, []string{d.Node})) > 0
 
-	pods = filter(pods, func(p *Pod) bool {
-		if slices.Contains(last, p) && (d.Outage.GetKeepsContainers() || len(c.keptAmong(p, last)) == 0) {
+	pods = filterPods(pods, func(p *Pod) bool {
+		if slices.Contains(last, p) && (d.Outage.GetKeepsContainers() || len(c.blockingOrClosingBudgets(p, last)) == 0) {
 			return false
 		}
-		return p.Spec.NodeName == d.Node || (waitsForOthers && c.node(p.Spec.NodeName).ready())
+		return p.Spec.NodeName == d.Node || (waitsForOthers && c.node(p.Spec.NodeName).isReady())
 	})
 	return c.RemainingPods(pods, last)
 }
@@ -37,52 +37,52 @@ func (d *Drain) PodsAhead(c *Cluster) RemainingPods {
 func (d *Drain) AllPods(c *Cluster) RemainingPods {
 	pods := d.podsOn(c, d.Node)
 	if slices.ContainsFunc(d.podsOn(c, d.Outage.GetNodes()...), c.needsStorage) {
-		pods = filter(pods, func(p *Pod) bool { return !p.mayServeVolumes() || len(c.keptBy(p)) > 0 })
+		pods = filterPods(pods, func(p *Pod) bool { return !p.mayServeVolumes() || len(c.blockingBudgets(p)) > 0 })
 	}
 	return c.RemainingPods(pods, nil)
 }
 
 func (d *Drain) podsOn(c *Cluster, nodes ...string) []*Pod {
-	before := onNodes(d.First.Pods, nodes)
-	return filter(onNodes(c.Pods, nodes), func(p *Pod) bool {
-		return !p.finished() && !p.belongsToNode() && slices.ContainsFunc(before, p.is)
+	before := podsOnNodes(d.First.Pods, nodes)
+	return filterPods(podsOnNodes(c.Pods, nodes), func(p *Pod) bool {
+		return !p.isFinished() && !p.belongsToNode() && slices.ContainsFunc(before, p.is)
 	})
 }
 
 // lastPods returns the pods of the outage that cannot move, and the storage pods that they may need.
 func (d *Drain) lastPods(c *Cluster) []*Pod {
-	pods := filter(d.podsOn(c, d.Outage.GetNodes()...), func(p *Pod) bool { return c.node(p.Spec.NodeName).ready() })
-	pinned := filter(pods, func(p *Pod) bool { return d.isPinned(c, p) })
+	pods := filterPods(d.podsOn(c, d.Outage.GetNodes()...), func(p *Pod) bool { return c.node(p.Spec.NodeName).isReady() })
+	pinned := filterPods(pods, func(p *Pod) bool { return d.isPinned(c, p) })
 	if !slices.ContainsFunc(pinned, c.needsStorage) {
 		return pinned
 	}
 
 	// Longhorn opens its budget only when no pod on the Node uses a volume.
-	storage := filter(pods, (*Pod).mayServeVolumes)
-	blocked := slices.ContainsFunc(storage, func(p *Pod) bool { return len(c.keptBy(p)) > 0 })
+	storage := filterPods(pods, (*Pod).mayServeVolumes)
+	blocked := slices.ContainsFunc(storage, func(p *Pod) bool { return len(c.blockingBudgets(p)) > 0 })
 	if blocked && !d.Outage.GetKeepsContainers() {
 		pinned = slices.DeleteFunc(pinned, c.needsStorage)
 	}
-	return append(pinned, filter(storage, func(p *Pod) bool { return !slices.Contains(pinned, p) })...)
+	return append(pinned, filterPods(storage, func(p *Pod) bool { return !slices.Contains(pinned, p) })...)
 }
 
 func (d *Drain) isPinned(c *Cluster, p *Pod) bool {
-	if budgets := c.keptBy(p); d.Outage.GetKeepsContainers() && len(budgets) > 0 && !c.canOpen(budgets) {
+	if budgets := c.blockingBudgets(p); d.Outage.GetKeepsContainers() && len(budgets) > 0 && !c.canOpen(budgets) {
 		return true
 	}
 
 	id, _ := p.workload()
-	bare := p.controller().Kind == "" && !p.released()
+	bare := p.controller().Kind == "" && !p.isReleased()
 	return bare || slices.Contains(d.NoRoom, id) || !c.canMove(p, d.Outage.GetNodes())
 }
 
 // needsStorage reports whether an application has a volume that other pods may serve.
 func (c *Cluster) needsStorage(p *Pod) bool {
 	return !p.mayServeVolumes() && slices.ContainsFunc(c.Volumes, func(v Volume) bool {
-		return p.uses(&v) && v.Spec.Local == nil && v.Spec.HostPath == nil
+		return p.usesVolume(&v) && v.Spec.Local == nil && v.Spec.HostPath == nil
 	})
 }
 
 func (p *Pod) mayServeVolumes() bool {
-	return !p.HasClaim() && (p.ofOperator() || p.Spec.Priority >= k3s.StoragePriority)
+	return !p.HasClaim() && (p.isManagedByOperator() || p.Spec.Priority >= k3s.StoragePriority)
 }

@@ -16,19 +16,19 @@ type Event struct {
 
 // NeedsEvents reports whether a pod of the workloads has been on its Node for a LongWait without starting.
 func (c *Cluster) NeedsEvents(moved []*homelabv1.Workload) bool {
-	all := c.byWorkload()
-	return slices.ContainsFunc(moved, func(w *homelabv1.Workload) bool { return slices.ContainsFunc(all[IDOf(w)], c.stalls) })
+	all := c.podsByWorkload()
+	return slices.ContainsFunc(moved, func(w *homelabv1.Workload) bool { return slices.ContainsFunc(all[IDOf(w)], c.isStalled) })
 }
 
-func (c *Cluster) stalls(p *Pod) bool {
-	return p.Status.Phase == "Pending" && p.failure() == "" && c.Now.Sub(p.Metadata.CreationTimestamp) > LongWait
+func (c *Cluster) isStalled(p *Pod) bool {
+	return p.Status.Phase == "Pending" && p.failureReason() == "" && c.Now.Sub(p.Metadata.CreationTimestamp) > LongWait
 }
 
 // lastWarning returns the latest warning about a pod that stalls, or "". Those about a running pod may quote the output of a probe.
 func (c *Cluster) lastWarning(p *Pod) string {
 	var last Event
 	for _, e := range c.Events {
-		if e.Type == "Warning" && e.InvolvedObject.UID == p.Metadata.UID && c.stalls(p) && e.LastTimestamp.After(last.LastTimestamp) {
+		if e.Type == "Warning" && e.InvolvedObject.UID == p.Metadata.UID && c.isStalled(p) && e.LastTimestamp.After(last.LastTimestamp) {
 			last = e
 		}
 	}

@@ -16,7 +16,7 @@ func (c *Cluster) Impact(o *homelabv1.Outage) *homelabv1.Impact {
 		running = (&Drain{Outage: o, First: c}).lastPods(c)
 	}
 
-	all := c.byWorkload()
+	all := c.podsByWorkload()
 	for _, id := range slices.SortedFunc(maps.Keys(all), compareIDs) {
 		c.addWorkload(impact, id, all[id], running)
 	}
@@ -29,21 +29,21 @@ func (c *Cluster) Impact(o *homelabv1.Outage) *homelabv1.Impact {
 			continue
 		case id.Kind == Deployment && slices.Contains(impact.GetSurging(), id.Path()):
 			continue // its replacement opens its budget
-		case p.released():
+		case p.isReleased():
 			c.addReleased(impact, p, all)
 		case owner.Kind == "":
 			impact.BarePods = append(impact.BarePods, p.Path())
-		case owner.Kind == "Job" && p.failure() == "":
+		case owner.Kind == "Job" && p.failureReason() == "":
 			impact.Jobs = distinct(append(impact.Jobs, p.Metadata.Namespace+"/"+owner.Name))
 		}
 		evicted = append(evicted, p)
 	}
 	if !o.GetKeepsContainers() {
-		impact.Budgets = c.closedBudgets(evicted, o)
+		impact.Budgets = c.budgetsWithoutDisruptions(evicted, o)
 	}
 
 	for _, n := range c.Nodes {
-		if !n.open() && !slices.Contains(o.GetNodes(), n.Metadata.Name) {
+		if !n.isSchedulable() && !slices.Contains(o.GetNodes(), n.Metadata.Name) {
 			impact.ClosedNodes = append(impact.ClosedNodes, n.Metadata.Name)
 		}
 	}
@@ -53,8 +53,8 @@ func (c *Cluster) Impact(o *homelabv1.Outage) *homelabv1.Impact {
 // addWorkload adds what the outage does to one workload.
 func (c *Cluster) addWorkload(impact *homelabv1.Impact, id ID, pods, running []*Pod) {
 	o := impact.GetOutage()
-	ready := filter(pods, c.serves)
-	ending := onNodes(ready, o.GetNodes())
+	ready := filterPods(pods, c.isServing)
+	ending := podsOnNodes(ready, o.GetNodes())
 	if len(ending) == 0 {
 		return
 	}
@@ -78,14 +78,14 @@ func (c *Cluster) addWorkload(impact *homelabv1.Impact, id ID, pods, running []*
 	case lost > 0:
 		impact.Down = append(impact.Down, &homelabv1.DownWorkload{Workload: w, Cause: homelabv1.DownCause_DOWN_CAUSE_LOST_VOLUME})
 	case id.Kind == DaemonSet:
-	case c.surges(ending[0], o):
+	case c.startsReplacementFirst(ending[0], o):
 		impact.Surging = append(impact.Surging, id.Path())
 	case slices.Contains(running, ending[0]):
 		return
 	case down && len(ending) == len(ready):
 		impact.Down = append(impact.Down, &homelabv1.DownWorkload{Workload: w, Cause: cause})
 	}
-	if id.Kind == StatefulSet || ending[0].ofOperator() {
+	if id.Kind == StatefulSet || ending[0].isManagedByOperator() {
 		c.addLostMajority(impact, id, pods)
 	}
 }
@@ -94,10 +94,10 @@ func (c *Cluster) addWorkload(impact *homelabv1.Impact, id ID, pods, running []*
 // failing one still holds the drain up depends on the records, which hlctl resume changes.
 func (c *Cluster) addReleased(impact *homelabv1.Impact, p *Pod, all map[ID][]*Pod) {
 	w := p.releasedFrom()
-	switch c.state(w, all[IDOf(w)]).GetRecovery() {
+	switch c.workloadState(w, all[IDOf(w)]).GetRecovery() {
 	case Back:
 	case Failing:
-		if !slices.ContainsFunc(all[IDOf(w)], c.serves) {
+		if !slices.ContainsFunc(all[IDOf(w)], c.isServing) {
 			impact.Down = append(impact.Down, &homelabv1.DownWorkload{Workload: w, Cause: homelabv1.DownCause_DOWN_CAUSE_ONE_REPLICA})
 		}
 	default:
@@ -109,7 +109,7 @@ func (c *Cluster) addReleased(impact *homelabv1.Impact, p *Pod, all map[ID][]*Po
 func (c *Cluster) lostClaims(p *Pod, o *homelabv1.Outage) (claims []string) {
 	for _, v := range c.Volumes {
 		claim := v.Spec.ClaimRef.Namespace + "/" + v.Spec.ClaimRef.Name
-		if v.Spec.Local != nil && p.uses(&v) && slices.Contains(o.GetLostClaims(), claim) {
+		if v.Spec.Local != nil && p.usesVolume(&v) && slices.Contains(o.GetLostClaims(), claim) {
 			claims = append(claims, claim)
 		}
 	}
@@ -120,10 +120,10 @@ func (c *Cluster) lostClaims(p *Pod, o *homelabv1.Outage) (claims []string) {
 func (c *Cluster) addLostMajority(impact *homelabv1.Impact, id ID, pods []*Pod) {
 	o := impact.GetOutage()
 	replicas := *cmp.Or(c.Owners[id].Spec.Replicas, new(len(pods)))
-	ready := filter(pods, c.serves)
-	ending := onNodes(ready, o.GetNodes())
+	ready := filterPods(pods, c.isServing)
+	ending := podsOnNodes(ready, o.GetNodes())
 
-	together := max(len(c.stranded(ending, o)), min(len(ending), mostAtOnce(len(ready))))
+	together := max(len(c.strandedPods(ending, o)), min(len(ending), mostAtOnce(len(ready))))
 	needsOwnNode := len(ending[0].Spec.Affinity.PodAntiAffinity.Required) > 0
 	if needsOwnNode && !c.hasOtherNode(ending[0], slices.Concat(nodesOf(pods), o.GetNodes())) {
 		together = len(ending)
@@ -141,9 +141,9 @@ func (c *Cluster) addLostMajority(impact *homelabv1.Impact, id ID, pods []*Pod) 
 // whyDown judges a workload whose Ready pods all end.
 func (c *Cluster) whyDown(pods []*Pod, o *homelabv1.Outage) (cause homelabv1.DownCause, down bool) {
 	switch {
-	case len(c.stranded(pods, o)) < len(pods):
+	case len(c.strandedPods(pods, o)) < len(pods):
 		return homelabv1.DownCause_DOWN_CAUSE_ONE_REPLICA, len(pods) == 1
-	case c.boundByVolume(pods[0], o.GetNodes()):
+	case c.isBoundByVolume(pods[0], o.GetNodes()):
 		return homelabv1.DownCause_DOWN_CAUSE_LOCAL_VOLUME, true
 	case c.hasOtherNode(pods[0], o.GetNodes()):
 		return homelabv1.DownCause_DOWN_CAUSE_NOT_DRAINED, true
@@ -151,20 +151,20 @@ func (c *Cluster) whyDown(pods []*Pod, o *homelabv1.Outage) (cause homelabv1.Dow
 	return homelabv1.DownCause_DOWN_CAUSE_NO_OTHER_NODE, true
 }
 
-// stranded returns the pods that get no replacement pod during an outage.
-func (c *Cluster) stranded(pods []*Pod, o *homelabv1.Outage) []*Pod {
-	return filter(pods, func(p *Pod) bool { return !o.GetDrained() || !c.canMove(p, o.GetNodes()) })
+// strandedPods returns the pods that get no replacement pod during an outage.
+func (c *Cluster) strandedPods(pods []*Pod, o *homelabv1.Outage) []*Pod {
+	return filterPods(pods, func(p *Pod) bool { return !o.GetDrained() || !c.canMove(p, o.GetNodes()) })
 }
 
-// closedBudgets returns the budgets that would keep some of the pods. Longhorn and CloudNativePG lift their own when they see a
+// budgetsWithoutDisruptions returns the budgets that would keep some of the pods. Longhorn and CloudNativePG lift their own when they see a
 // cordon, if they can.
-func (c *Cluster) closedBudgets(pods []*Pod, o *homelabv1.Outage) (all []*homelabv1.ClosedBudget) {
-	stranded := c.stranded(pods, o)
+func (c *Cluster) budgetsWithoutDisruptions(pods []*Pod, o *homelabv1.Outage) (all []*homelabv1.ClosedBudget) {
+	stranded := c.strandedPods(pods, o)
 	type place struct{ budget, node string }
 	byPlace := map[place]*homelabv1.ClosedBudget{}
 	for _, p := range pods {
-		mayOpen := o.GetDrained() && (c.canOpen(c.keptBy(p)) || p.ofOperator())
-		for _, b := range c.keptAmong(p, stranded) {
+		mayOpen := o.GetDrained() && (c.canOpen(c.blockingBudgets(p)) || p.isManagedByOperator())
+		for _, b := range c.blockingOrClosingBudgets(p, stranded) {
 			at := place{b.Metadata.path(), p.Spec.NodeName}
 			if byPlace[at] == nil {
 				byPlace[at] = &homelabv1.ClosedBudget{Name: at.budget, Node: at.node, MayOpen: mayOpen}

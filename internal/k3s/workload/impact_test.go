@@ -41,12 +41,12 @@ func twoNodes(a, b string, all pods) *workload.Cluster {
 
 func drainOfA() *homelabv1.Outage { return &homelabv1.Outage{Nodes: []string{"a"}, Drained: true} }
 
-// both returns two replicas on Node a.
-func both(more ...string) pods {
+// twoReplicas returns two replicas on Node a.
+func twoReplicas(more ...string) pods {
 	return pods{wt.Pod("shop-1", "a", more...), wt.Pod("shop-2", "a", more...)}
 }
 
-func TestAnImpactNamesWhatGoesDown(t *testing.T) {
+func TestImpactNamesWhatGoesDown(t *testing.T) {
 	const notB = `spec: {affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution:
   {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: NotIn, values: [b]}]}]}}}}`
 
@@ -56,7 +56,7 @@ func TestAnImpactNamesWhatGoesDown(t *testing.T) {
 		want    string
 	}{
 		{name: "a replica on each Node", b: "", pods: pods{wt.Pod("shop-1", "a", onLocal), wt.Pod("shop-2", "b")}, want: ""},
-		{name: "two replicas that can move", b: "", pods: both(), want: ""},
+		{name: "two replicas that can move", b: "", pods: twoReplicas(), want: ""},
 		{name: "one replica", b: "", pods: pods{wt.Pod("shop-1", "a", onLonghorn)}, want: "one-replica"},
 		{
 			name: "the other replica crashes", b: "",
@@ -67,20 +67,20 @@ func TestAnImpactNamesWhatGoesDown(t *testing.T) {
 			pods: pods{wt.Pod("shop-1", "a"), wt.Pod("shop-2", "b")}, want: "no-other-node",
 		},
 		{name: "a local volume", b: "", pods: pods{wt.Pod("shop-1", "a", onLocal)}, want: "local-volume"},
-		{name: "two replicas share a volume that attaches once", b: "", pods: both(onLonghorn), want: "local-volume"},
-		{name: "the other Node is cordoned", b: wt.Cordoned, pods: both(), want: "no-other-node"},
-		{name: "the other Node is tainted", b: tainted, pods: both(), want: "no-other-node"},
+		{name: "two replicas share a volume that attaches once", b: "", pods: twoReplicas(onLonghorn), want: "local-volume"},
+		{name: "the other Node is cordoned", b: wt.Cordoned, pods: twoReplicas(), want: "no-other-node"},
+		{name: "the other Node is tainted", b: tainted, pods: twoReplicas(), want: "no-other-node"},
 		{
 			name: "they tolerate that", b: tainted,
-			pods: both("spec: {tolerations: [{key: CriticalAddonsOnly, operator: Exists}]}"), want: "",
+			pods: twoReplicas("spec: {tolerations: [{key: CriticalAddonsOnly, operator: Exists}]}"), want: "",
 		},
 		{
 			name: "they tolerate another effect", b: tainted,
-			pods: both("spec: {tolerations: [{operator: Exists, effect: NoSchedule}]}"), want: "no-other-node",
+			pods: twoReplicas("spec: {tolerations: [{operator: Exists, effect: NoSchedule}]}"), want: "no-other-node",
 		},
-		{name: "a node selector", b: "", pods: both("spec: {nodeSelector: {gpu: intel}}"), want: "no-other-node"},
-		{name: "a node affinity", b: "", pods: both(notB), want: "no-other-node"},
-		{name: "broken before", b: "", pods: both(wt.Crashing), want: ""},
+		{name: "a node selector", b: "", pods: twoReplicas("spec: {nodeSelector: {gpu: intel}}"), want: "no-other-node"},
+		{name: "a node affinity", b: "", pods: twoReplicas(notB), want: "no-other-node"},
+		{name: "broken before", b: "", pods: twoReplicas(wt.Crashing), want: ""},
 		{
 			name: "a DaemonSet, a static pod and a Job", b: "",
 			pods: pods{wt.Pod("x", "a", ownedBy("DaemonSet")), wt.Pod("y", "a", ownedBy("Node")), wt.Pod("z", "a", ownedBy("Job"))},
@@ -108,7 +108,7 @@ func TestAnImpactNamesWhatGoesDown(t *testing.T) {
 	}
 }
 
-func TestAnImpactNamesClosedBudgetsAndWhetherTheyCanOpen(t *testing.T) {
+func TestImpactNamesBlockingBudgetsAndWhetherWaitingHelps(t *testing.T) {
 	one := wt.Pod("shop-1", "a")
 	for _, tc := range []struct {
 		name, b string
@@ -116,9 +116,9 @@ func TestAnImpactNamesClosedBudgetsAndWhetherTheyCanOpen(t *testing.T) {
 		budgets budgets
 		want    string
 	}{
-		{name: "open", b: "", pods: both(), budgets: budgets{wt.Budget("shop", 1, 2, 2)}, want: "[]"},
+		{name: "open", b: "", pods: twoReplicas(), budgets: budgets{wt.Budget("shop", 1, 2, 2)}, want: "[]"},
 		{
-			name: "of other pods", b: "", pods: both(),
+			name: "of other pods", b: "", pods: twoReplicas(),
 			budgets: budgets{wt.Budget("db", 1, 1, 1), wt.Budget("shop", 1, 1, 1, "metadata: {namespace: other}")},
 			want:    "[]",
 		},
@@ -136,16 +136,16 @@ func TestAnImpactNamesClosedBudgetsAndWhetherTheyCanOpen(t *testing.T) {
 			budgets: budgets{wt.Budget("shop", 1, 1, 2)}, want: "[false]",
 		},
 		{
-			name: "open for one of two that cannot move", b: wt.Cordoned, pods: both(),
+			name: "open for one of two that cannot move", b: wt.Cordoned, pods: twoReplicas(),
 			budgets: budgets{wt.Budget("shop", 1, 2, 2)}, want: "[false]",
 		},
 		{
-			name: "two that are open", b: "", pods: both(),
+			name: "two that are open", b: "", pods: twoReplicas(),
 			budgets: budgets{wt.Budget("shop", 1, 2, 2), wt.Budget("shop", 1, 2, 2, "metadata: {name: all}")},
 			want:    "[false false]",
 		},
 		{
-			name: "its status is outdated", b: "", pods: both(),
+			name: "its status is outdated", b: "", pods: twoReplicas(),
 			budgets: budgets{wt.Budget("shop", 0, 0, 0, "metadata: {generation: 1}")}, want: "[true]",
 		},
 		{
@@ -205,7 +205,7 @@ func TestImpactNamesALostMajorityAndWhetherWaitingHelps(t *testing.T) {
 		"an operator's":                {pods: pods{member("a", ofOperator), member("b", ofOperator, wt.Crashing), member("b", ofOperator)}, named: true, waits: true},
 		"the majority is lost already": {pods: pods{member("a"), member("b", wt.Crashing), member("b", wt.Crashing)}},
 		"only two replicas":            {pods: pods{member("a"), member("b")}},
-		"a Deployment":                 {pods: append(both(onLocal), wt.Pod("shop-3", "b"))},
+		"a Deployment":                 {pods: append(twoReplicas(onLocal), wt.Pod("shop-3", "b"))},
 		"a running Job":                {pods: pods{wt.Pod("backup", "a", ownedBy("Job"))}, waits: true},
 		"a Job that cannot start":      {pods: pods{wt.Pod("backup", "a", ownedBy("Job"), wt.Crashing)}},
 	} {

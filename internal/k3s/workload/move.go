@@ -35,7 +35,7 @@ type move struct {
 	Argo   *string   `json:"argo,omitempty"`   // the pod's own argoAnnotation
 }
 
-func (p *Pod) move() (m move) {
+func (p *Pod) moveRecord() (m move) {
 	_ = json.Unmarshal([]byte(p.Metadata.Annotations[moveAnnotation]), &m) // an older agent writes none
 	return m
 }
@@ -45,25 +45,25 @@ func (m move) annotations() k3s.Patch {
 	return k3s.Patch{moveAnnotation: new(string(text)), argoAnnotation: new("Prune=false")}
 }
 
-func (p *Pod) released() bool { return p.Metadata.Labels[ReleasedLabel] != "" }
+func (p *Pod) isReleased() bool { return p.Metadata.Labels[ReleasedLabel] != "" }
 
 // Isolated reports whether a released pod has left its Services, and is not evicted yet.
-func (p *Pod) Isolated() bool { return p.released() && p.live() && len(p.move().Labels) > 0 }
+func (p *Pod) Isolated() bool { return p.isReleased() && p.isLive() && len(p.moveRecord().Labels) > 0 }
 
 // releasedFrom returns the Deployment of a released pod. A ReplicaSet gives its pods the generateName DEPLOYMENT-HASH-.
 func (p *Pod) releasedFrom() *homelabv1.Workload {
 	name := strings.TrimSuffix(p.Metadata.GenerateName, "-"+p.Metadata.Labels[ReleasedLabel]+"-")
-	return appsID(Deployment, p.Metadata.Namespace, name).Workload(max(1, p.move().Ready), []string{p.Spec.NodeName})
+	return appsID(Deployment, p.Metadata.Namespace, name).Workload(max(1, p.moveRecord().Ready), []string{p.Spec.NodeName})
 }
 
 // releasedPods returns the released pods that are not evicted yet.
 func (c *Cluster) releasedPods() []*Pod {
-	return filter(c.Pods, func(p *Pod) bool { return p.released() && p.Metadata.GenerateName != "" && !p.terminating() })
+	return filterPods(c.Pods, func(p *Pod) bool { return p.isReleased() && p.Metadata.GenerateName != "" && !p.isTerminating() })
 }
 
 // PlanMoves says what becomes of the released pods of all Nodes.
 func (c *Cluster) PlanMoves() (plan EvictionPlan) {
-	all := c.byWorkload()
+	all := c.podsByWorkload()
 	for _, p := range c.releasedPods() {
 		c.continueMove(&plan, p, all[IDOf(p.releasedFrom())])
 	}
@@ -73,26 +73,26 @@ func (c *Cluster) PlanMoves() (plan EvictionPlan) {
 // continueMove adds the next step for a released pod. others are the pods that its Deployment has now.
 func (c *Cluster) continueMove(plan *EvictionPlan, p *Pod, others []*Pod) {
 	w := p.releasedFrom()
-	state := c.state(w, others)
-	unscheduled := filter(others, (*Pod).unschedulable)
+	state := c.workloadState(w, others)
+	unscheduled := filterPods(others, (*Pod).isUnschedulable)
 	rejected := c.Owners[IDOf(w)].Status.Conditions.get("ReplicaFailure").Status == "True" // by a quota, for example
 	noRoom := rejected || (len(unscheduled) > 0 && state.GetRecovery() != Starting)
 
 	// A drain does not wait for the replacement if enough other replicas serve.
 	replicas := int(w.GetReadyBefore())
-	spare := c.isDraining(p) && len(filter(others, c.serves)) >= max(1, replicas-mostAtOnce(replicas))
+	spare := c.isDraining(p) && len(filterPods(others, c.isServing)) >= max(1, replicas-mostAtOnce(replicas))
 	replaced := state.GetRecovery() == Back
 
 	switch {
-	case p.finished():
+	case p.isFinished():
 		plan.Changes = append(plan.Changes, p.Evict())
-	case (replaced || spare) && len(c.keptBy(p)) == 0:
+	case (replaced || spare) && len(c.blockingBudgets(p)) == 0:
 		c.retirePod(plan, p)
 	case p.Isolated():
 		plan.Changes = append(plan.Changes, p.Reconnect())
 	case replaced: // its budget sets the pace
 	case noRoom:
-		plan.Changes = append(plan.Changes, p.restore())
+		plan.Changes = append(plan.Changes, p.restoreChange())
 		plan.NoRoom = append(plan.NoRoom, state)
 	default:
 		plan.Await = append(plan.Await, state)
@@ -108,9 +108,9 @@ func (c *Cluster) retirePod(plan *EvictionPlan, p *Pod) {
 
 	for _, b := range c.Budgets {
 		switch {
-		case !b.covered(p):
+		case !b.selectedBeforeIsolation(p):
 		case c.countsTooMany(&b):
-			plan.Changes = append(plan.Changes, b.refresh())
+			plan.Changes = append(plan.Changes, b.refreshChange())
 			await("its PodDisruptionBudget still counts a pod that has left")
 			return
 		case !c.isNext(&b, p):
@@ -125,16 +125,18 @@ func (c *Cluster) retirePod(plan *EvictionPlan, p *Pod) {
 	case p.Isolated(), len(isolation) == 0:
 		plan.Retire = append(plan.Retire, p)
 	default:
-		plan.Changes = append(plan.Changes, p.isolate(isolation))
+		plan.Changes = append(plan.Changes, p.isolateChange(isolation))
 	}
 }
 
 // isNext reports whether a released pod is the one that leaves its budget next. All drains choose the same pod.
 func (c *Cluster) isNext(b *Budget, p *Pod) bool {
-	queue := filter(c.releasedPods(), func(other *Pod) bool { return b.covered(other) && c.isDraining(other) == c.isDraining(p) })
+	queue := filterPods(c.releasedPods(), func(other *Pod) bool {
+		return b.selectedBeforeIsolation(other) && c.isDraining(other) == c.isDraining(p)
+	})
 	return p.Isolated() || queue[0] == p
 }
 
 func (c *Cluster) isDraining(p *Pod) bool {
-	return !c.node(p.Spec.NodeName).open()
+	return !c.node(p.Spec.NodeName).isSchedulable()
 }

@@ -27,11 +27,11 @@ func (p EvictionPlan) Done() bool { return !p.Acts() && len(p.Await) == 0 }
 // PlanEvictions lets each workload keep a Ready pod where that is possible. All other pods stay meanwhile, because a replacement may
 // need them to start.
 func (c *Cluster) PlanEvictions(moved []*homelabv1.Workload, o *homelabv1.Outage) (plan EvictionPlan) {
-	all := c.byWorkload()
-	released := filter(c.releasedPods(), func(p *Pod) bool { return p.Isolated() || slices.Contains(o.GetNodes(), p.Spec.NodeName) })
+	all := c.podsByWorkload()
+	released := filterPods(c.releasedPods(), func(p *Pod) bool { return p.Isolated() || slices.Contains(o.GetNodes(), p.Spec.NodeName) })
 
 	for _, w := range moved {
-		own := filter(released, func(p *Pod) bool { return IDOf(p.releasedFrom()) == IDOf(w) })
+		own := filterPods(released, func(p *Pod) bool { return IDOf(p.releasedFrom()) == IDOf(w) })
 		for _, p := range own {
 			c.continueMove(&plan, p, all[IDOf(w)])
 		}
@@ -47,12 +47,12 @@ func mostAtOnce(replicas int) int { return max(1, (replicas-1)/2) }
 
 // paceReplicas lets the replicas of a workload leave one after the other.
 func (c *Cluster) paceReplicas(plan *EvictionPlan, w *homelabv1.Workload, pods []*Pod, o *homelabv1.Outage) {
-	ready := filter(pods, c.serves)
-	ending := onNodes(ready, o.GetNodes())
-	surging := filter(ending, func(p *Pod) bool { return c.surges(p, o) })
-	expected := c.expected(w, pods)
+	ready := filterPods(pods, c.isServing)
+	ending := podsOnNodes(ready, o.GetNodes())
+	surging := filterPods(ending, func(p *Pod) bool { return c.startsReplacementFirst(p, o) })
+	expected := c.expectedReady(w, pods)
 	spare := max(0, mostAtOnce(expected)-(expected-len(ready)))
-	state := c.state(w, pods)
+	state := c.workloadState(w, pods)
 	pending := state.GetRecovery() == Starting || state.GetRecovery() == Failing
 
 	switch {
@@ -60,11 +60,11 @@ func (c *Cluster) paceReplicas(plan *EvictionPlan, w *homelabv1.Workload, pods [
 		plan.Await = append(plan.Await, state)
 	case len(surging) > 0 && expected > 0:
 		for _, p := range surging[:min(max(spare, 1), len(surging))] {
-			plan.Changes = append(plan.Changes, p.release(len(ready)))
+			plan.Changes = append(plan.Changes, p.releaseChange(len(ready)))
 		}
 	case len(ending) <= spare:
 	case state.GetRecovery() == Back:
-		ahead := filter(ending, func(p *Pod) bool { return c.mayGoAhead(p, o.GetNodes()) })
+		ahead := filterPods(ending, func(p *Pod) bool { return c.mayGoAhead(p, o.GetNodes()) })
 		for _, p := range ahead[:min(spare, len(ahead))] {
 			plan.Changes = append(plan.Changes, p.Evict())
 		}
@@ -75,18 +75,18 @@ func (c *Cluster) paceReplicas(plan *EvictionPlan, w *homelabv1.Workload, pods [
 
 // Evictable returns the pods that a drain of the Nodes removes.
 func (c *Cluster) Evictable(nodes []string) []*Pod {
-	return filter(onNodes(c.Pods, nodes), func(p *Pod) bool { return p.live() && !p.belongsToNode() })
+	return filterPods(podsOnNodes(c.Pods, nodes), func(p *Pod) bool { return p.isLive() && !p.belongsToNode() })
 }
 
 // mayGoAhead reports whether a pod can be evicted now, and its replacement pod can run elsewhere. A PodDisruptionBudget
 // that allows no disruptions sets its own pace.
 func (c *Cluster) mayGoAhead(p *Pod, away []string) bool {
-	return c.canMove(p, away) && len(c.keptBy(p)) == 0
+	return c.canMove(p, away) && len(c.blockingBudgets(p)) == 0
 }
 
 // Cordoned reports whether none of the Nodes takes new pods.
 func (c *Cluster) Cordoned(nodes []string) bool {
-	return !slices.ContainsFunc(nodes, func(name string) bool { return c.node(name).open() })
+	return !slices.ContainsFunc(nodes, func(name string) bool { return c.node(name).isSchedulable() })
 }
 
 // HasStaleTaints reports whether a Node that is back still has a taint of its absence. After the restart of a server, Kubernetes
@@ -95,14 +95,14 @@ func (c *Cluster) HasStaleTaints() bool {
 	ofAbsence := func(t taint) bool {
 		return slices.Contains([]string{"node.kubernetes.io/unschedulable", "node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"}, t.Key)
 	}
-	return c.anyOtherNode(nil, func(n *Node) bool { return n.open() && slices.ContainsFunc(n.Spec.Taints, ofAbsence) })
+	return c.anyOtherNode(nil, func(n *Node) bool { return n.isSchedulable() && slices.ContainsFunc(n.Spec.Taints, ofAbsence) })
 }
 
 // Returned reports whether a workload has a pod on the Nodes that was not there in an earlier state, although they were cordoned
 // then. Such a workload names its Node or tolerates the cordon, so evicting its pods one by one would never end.
 func (c *Cluster) Returned(w *homelabv1.Workload, nodes []string, earlier *Cluster) bool {
-	before := onNodes(earlier.Pods, nodes)
-	return slices.ContainsFunc(onNodes(c.Pods, nodes), func(p *Pod) bool {
+	before := podsOnNodes(earlier.Pods, nodes)
+	return slices.ContainsFunc(podsOnNodes(c.Pods, nodes), func(p *Pod) bool {
 		id, _ := p.workload()
 		return id == IDOf(w) && !slices.ContainsFunc(before, p.is)
 	})

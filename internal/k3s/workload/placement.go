@@ -27,9 +27,9 @@ func (c *Cluster) node(name string) *Node {
 	return nil
 }
 
-func (n *Node) ready() bool { return n != nil && n.Status.Conditions.get("Ready").Status == "True" }
+func (n *Node) isReady() bool { return n != nil && n.Status.Conditions.get("Ready").Status == "True" }
 
-func (n *Node) open() bool { return n.ready() && !n.Spec.Unschedulable }
+func (n *Node) isSchedulable() bool { return n.isReady() && !n.Spec.Unschedulable }
 
 type taint struct{ Key, Value, Effect string }
 
@@ -58,20 +58,20 @@ func (r requirement) isMetBy(labels map[string]string) bool {
 	case "NotIn":
 		return !has || !slices.Contains(r.Values, value)
 	case "Gt":
-		return len(r.Values) == 1 && less(r.Values[0], value)
+		return len(r.Values) == 1 && isNumericallyLess(r.Values[0], value)
 	case "Lt":
-		return len(r.Values) == 1 && less(value, r.Values[0])
+		return len(r.Values) == 1 && isNumericallyLess(value, r.Values[0])
 	}
 	return has == (r.Operator == "Exists")
 }
 
-func less(a, b string) bool {
+func isNumericallyLess(a, b string) bool {
 	x, errA := strconv.Atoi(a)
 	y, errB := strconv.Atoi(b)
 	return errA == nil && errB == nil && x < y
 }
 
-func allMet(all []requirement, labels map[string]string) bool {
+func areAllMet(all []requirement, labels map[string]string) bool {
 	return !slices.ContainsFunc(all, func(r requirement) bool { return !r.isMetBy(labels) })
 }
 
@@ -90,7 +90,7 @@ type nodeSelector struct {
 
 func (s nodeSelector) selects(n *Node) bool {
 	for _, t := range s.NodeSelectorTerms {
-		if allMet(t.MatchExpressions, n.Metadata.Labels) && allMet(t.MatchFields, map[string]string{"metadata.name": n.Metadata.Name}) {
+		if areAllMet(t.MatchExpressions, n.Metadata.Labels) && areAllMet(t.MatchFields, map[string]string{"metadata.name": n.Metadata.Name}) {
 			return true
 		}
 	}
@@ -108,7 +108,7 @@ type Volume struct {
 	Status struct{ Phase string }
 }
 
-func (p *Pod) uses(v *Volume) bool {
+func (p *Pod) usesVolume(v *Volume) bool {
 	if v.Status.Phase != "Bound" || v.Spec.ClaimRef.Namespace != p.Metadata.Namespace {
 		return false
 	}
@@ -125,17 +125,17 @@ func (v *Volume) attachesOnce() bool {
 	return slices.Equal(v.Spec.AccessModes, []string{"ReadWriteOnce"}) && v.Spec.NFS == nil && v.Spec.HostPath == nil
 }
 
-// boundByVolume reports whether a volume keeps the replacement pod off all other Nodes. A volume that attaches to one Node
+// isBoundByVolume reports whether a volume keeps the replacement pod off all other Nodes. A volume that attaches to one Node
 // does so while another pod uses it there.
-func (c *Cluster) boundByVolume(p *Pod, away []string) bool {
+func (c *Cluster) isBoundByVolume(p *Pod, away []string) bool {
 	for i := range c.Volumes {
 		v := &c.Volumes[i]
-		if !p.uses(v) {
+		if !p.usesVolume(v) {
 			continue
 		}
 		affinity := v.Spec.NodeAffinity.Required
 		local := len(affinity.NodeSelectorTerms) > 0 && !c.anyOtherNode(away, affinity.selects)
-		shared := v.attachesOnce() && slices.ContainsFunc(c.Pods, func(other *Pod) bool { return other != p && other.live() && other.uses(v) })
+		shared := v.attachesOnce() && slices.ContainsFunc(c.Pods, func(other *Pod) bool { return other != p && other.isLive() && other.usesVolume(v) })
 		if local || shared {
 			return true
 		}
@@ -145,16 +145,16 @@ func (c *Cluster) boundByVolume(p *Pod, away []string) bool {
 
 // canMove reports whether a Node that stays up can run the replacement pod.
 func (c *Cluster) canMove(p *Pod, away []string) bool {
-	return !c.boundByVolume(p, away) && c.hasOtherNode(p, away)
+	return !c.isBoundByVolume(p, away) && c.hasOtherNode(p, away)
 }
 
 func (c *Cluster) hasOtherNode(p *Pod, away []string) bool {
-	return c.anyOtherNode(away, func(n *Node) bool { return n.open() && c.admits(n, p) })
+	return c.anyOtherNode(away, func(n *Node) bool { return n.isSchedulable() && c.admits(n, p) })
 }
 
 func (c *Cluster) admits(n *Node, p *Pod) bool {
 	for i := range c.Volumes {
-		if v := &c.Volumes[i]; p.uses(v) && !v.Spec.NodeAffinity.Required.selects(n) {
+		if v := &c.Volumes[i]; p.usesVolume(v) && !v.Spec.NodeAffinity.Required.selects(n) {
 			return false
 		}
 	}
@@ -174,17 +174,17 @@ func (c *Cluster) anyOtherNode(away []string, matches func(*Node) bool) bool {
 // stuckPods returns the pods that could use their volumes elsewhere, if Kubernetes knew that their Node is really off.
 func (c *Cluster) stuckPods() (all []*homelabv1.StuckPods) {
 	for _, n := range c.Nodes {
-		if n.ready() {
+		if n.isReady() {
 			continue
 		}
 
 		down := []string{n.Metadata.Name}
-		stuck := filter(onNodes(c.Pods, down), func(p *Pod) bool {
-			attached := slices.ContainsFunc(c.Volumes, func(v Volume) bool { return p.uses(&v) && (v.attachesOnce() || p.InStatefulSet()) })
-			return attached && !p.finished() && !p.belongsToNode() && c.hasOtherNode(p, down)
+		stuck := filterPods(podsOnNodes(c.Pods, down), func(p *Pod) bool {
+			attached := slices.ContainsFunc(c.Volumes, func(v Volume) bool { return p.usesVolume(&v) && (v.attachesOnce() || p.InStatefulSet()) })
+			return attached && !p.isFinished() && !p.belongsToNode() && c.hasOtherNode(p, down)
 		})
 		if len(stuck) > 0 {
-			all = append(all, &homelabv1.StuckPods{Node: n.Metadata.Name, Pods: paths(stuck)})
+			all = append(all, &homelabv1.StuckPods{Node: n.Metadata.Name, Pods: podPaths(stuck)})
 		}
 	}
 	return all

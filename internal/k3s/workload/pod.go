@@ -69,8 +69,8 @@ type termination struct {
 	StartedAt time.Time
 }
 
-// crashed is false for a container that ended with its machine, whose reason is Unknown.
-func (t termination) crashed() bool { return t.ExitCode != 0 && t.Reason != "Unknown" }
+// isCrash is false for a container that ended with its machine, whose reason is Unknown.
+func (t termination) isCrash() bool { return t.ExitCode != 0 && t.Reason != "Unknown" }
 
 // Path returns NAMESPACE/NAME.
 func (p *Pod) Path() string { return p.Metadata.path() }
@@ -93,7 +93,7 @@ var objectName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.:-]{0,600}$`)
 func (p *Pod) workload() (id ID, ok bool) {
 	owner := p.controller()
 	runsToCompletion := owner.Kind == "Job" || cmp.Or(p.Spec.RestartPolicy, "Always") != "Always"
-	if runsToCompletion || owner.Kind == "Node" || p.released() {
+	if runsToCompletion || owner.Kind == "Node" || p.isReleased() {
 		return ID{}, false
 	}
 
@@ -116,8 +116,8 @@ func (p *Pod) belongsToNode() bool {
 	return kind == DaemonSet || kind == "Node"
 }
 
-// ofOperator reports whether a controller that is no part of Kubernetes manages the pod.
-func (p *Pod) ofOperator() bool {
+// isManagedByOperator reports whether a controller that is no part of Kubernetes manages the pod.
+func (p *Pod) isManagedByOperator() bool {
 	return !slices.Contains([]string{"", "v1", "apps/v1", "batch/v1"}, p.controller().APIVersion)
 }
 
@@ -129,13 +129,13 @@ func (p *Pod) HasClaim() bool {
 // InStatefulSet reports whether a StatefulSet manages the pod.
 func (p *Pod) InStatefulSet() bool { return p.controller().Kind == StatefulSet }
 
-func (p *Pod) finished() bool { return p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" }
+func (p *Pod) isFinished() bool { return p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" }
 
-func (p *Pod) terminating() bool { return !p.Metadata.DeletionTimestamp.IsZero() }
+func (p *Pod) isTerminating() bool { return !p.Metadata.DeletionTimestamp.IsZero() }
 
-func (p *Pod) live() bool { return !p.finished() && !p.terminating() }
+func (p *Pod) isLive() bool { return !p.isFinished() && !p.isTerminating() }
 
-func (p *Pod) unschedulable() bool {
+func (p *Pod) isUnschedulable() bool {
 	return p.Spec.NodeName == "" && p.Status.Conditions.get("PodScheduled").Status == "False"
 }
 
@@ -144,15 +144,15 @@ func (p *Pod) hasReadyCondition() bool { return p.Status.Conditions.get("Ready")
 // steadyAfter is how long a container must run after a crash. Without a readiness probe, it is Ready between two crashes.
 const steadyAfter = 20 * time.Second
 
-func (p *Pod) ready(now time.Time) bool {
+func (p *Pod) isReady(now time.Time) bool {
 	justCrashed := slices.ContainsFunc(p.Status.ContainerStatuses, func(c containerStatus) bool {
-		return c.LastState.Terminated.crashed() && now.Sub(c.State.Running.StartedAt).Abs() < steadyAfter
+		return c.LastState.Terminated.isCrash() && now.Sub(c.State.Running.StartedAt).Abs() < steadyAfter
 	})
-	return p.live() && p.hasReadyCondition() && !justCrashed
+	return p.isLive() && p.hasReadyCondition() && !justCrashed
 }
 
-// failure returns Kubernetes' reason why a pod does not start, or "" if it reports no error.
-func (p *Pod) failure() string {
+// failureReason returns Kubernetes' reason why a pod does not start, or "" if it reports no error.
+func (p *Pod) failureReason() string {
 	if p.Spec.NodeName == "" {
 		scheduled := p.Status.Conditions.get("PodScheduled")
 		return withMessage(cmp.Or(scheduled.Reason, "Pending"), scheduled.Message)
@@ -162,7 +162,7 @@ func (p *Pod) failure() string {
 		if !slices.Contains([]string{"", "ContainerCreating", "PodInitializing"}, waiting.Reason) {
 			return withMessage(waiting.Reason, waiting.Message)
 		}
-		if end := c.State.Terminated; end.crashed() {
+		if end := c.State.Terminated; end.isCrash() {
 			return fmt.Sprintf("%s: exit code %d", end.Reason, end.ExitCode)
 		}
 	}
@@ -173,7 +173,7 @@ func (p *Pod) failure() string {
 func (p *Pod) crashedStart() time.Time {
 	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
 		switch {
-		case c.State.Terminated.crashed():
+		case c.State.Terminated.isCrash():
 			return c.State.Terminated.StartedAt
 		case c.State.Waiting.Reason == "CrashLoopBackOff":
 			return c.LastState.Terminated.StartedAt
@@ -182,9 +182,9 @@ func (p *Pod) crashedStart() time.Time {
 	return time.Time{}
 }
 
-// progress says what a pod that is not Ready, and has no failure, is doing.
-func (p *Pod) progress() string {
-	if p.terminating() {
+// progressText says what a pod that is not Ready, and has no failure, is doing.
+func (p *Pod) progressText() string {
+	if p.isTerminating() {
 		return "Terminating"
 	}
 	for _, c := range p.Status.ContainerStatuses {

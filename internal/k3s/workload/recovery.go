@@ -51,10 +51,10 @@ func (c *Cluster) LackingPods(moved []*homelabv1.Workload) (ids []ID) {
 		moved = append(moved, p.releasedFrom())
 	}
 
-	all := c.byWorkload()
+	all := c.podsByWorkload()
 	for _, w := range moved {
 		pods, before := awaitedPods(w, all[IDOf(w)])
-		if len(filter(pods, (*Pod).live)) < before {
+		if len(filterPods(pods, (*Pod).isLive)) < before {
 			ids = append(ids, IDOf(w))
 		}
 	}
@@ -68,7 +68,7 @@ func awaitedPods(w *homelabv1.Workload, pods []*Pod) (awaited []*Pod, before int
 		return pods, int(w.GetReadyBefore())
 	}
 
-	return filter(pods, func(p *Pod) bool {
+	return filterPods(pods, func(p *Pod) bool {
 		return slices.ContainsFunc(w.GetNodes(), func(node string) bool {
 			meantForNode := p.Spec.NodeName == "" && p.Spec.Affinity.NodeAffinity.Required.selects(&Node{Metadata: metadata{ObjectRef: k3s.ObjectRef{Name: node}}})
 			return meantForNode || p.Spec.NodeName == node
@@ -78,15 +78,15 @@ func awaitedPods(w *homelabv1.Workload, pods []*Pod) (awaited []*Pod, before int
 
 // States returns how far each workload is.
 func (c *Cluster) States(moved []*homelabv1.Workload) (states []*homelabv1.WorkloadState) {
-	all := c.byWorkload()
+	all := c.podsByWorkload()
 	for _, w := range moved {
-		states = append(states, c.state(w, all[IDOf(w)]))
+		states = append(states, c.workloadState(w, all[IDOf(w)]))
 	}
 	return states
 }
 
-// expected returns how many of a workload's awaited pods must be Ready.
-func (c *Cluster) expected(w *homelabv1.Workload, pods []*Pod) int {
+// expectedReady returns how many of a workload's awaited pods must be Ready.
+func (c *Cluster) expectedReady(w *homelabv1.Workload, pods []*Pod) int {
 	awaited, before := awaitedPods(w, pods)
 	owner := c.Owners[IDOf(w)]
 	replicas := cmp.Or(owner.Spec.Replicas, owner.Spec.Instances)
@@ -103,10 +103,10 @@ func (c *Cluster) expected(w *homelabv1.Workload, pods []*Pod) int {
 	return min(len(awaited)+uncreated, before) // an operator may replace a pod only after its end
 }
 
-func (c *Cluster) state(w *homelabv1.Workload, all []*Pod) *homelabv1.WorkloadState {
+func (c *Cluster) workloadState(w *homelabv1.Workload, all []*Pod) *homelabv1.WorkloadState {
 	pods, _ := awaitedPods(w, all)
-	ready := filter(pods, c.serves)
-	expected := c.expected(w, all)
+	ready := filterPods(pods, c.isServing)
+	expected := c.expectedReady(w, all)
 	if len(ready) >= expected {
 		return &homelabv1.WorkloadState{Workload: w, Recovery: Back, OnlyNode: c.onlyNode(ready)}
 	}
@@ -118,7 +118,7 @@ func (c *Cluster) state(w *homelabv1.Workload, all []*Pod) *homelabv1.WorkloadSt
 // onlyNode returns the Node that several replicas share although they could be spread, or "". Operators place their own pods.
 func (c *Cluster) onlyNode(replicas []*Pod) string {
 	nodes := nodesOf(replicas)
-	if len(replicas) < 2 || len(nodes) > 1 || replicas[0].ofOperator() || !c.canMove(replicas[0], nodes) {
+	if len(replicas) < 2 || len(nodes) > 1 || replicas[0].isManagedByOperator() || !c.canMove(replicas[0], nodes) {
 		return ""
 	}
 	return nodes[0]
@@ -129,32 +129,32 @@ func (c *Cluster) whyMissing(w *homelabv1.Workload, pods []*Pod, missing int) (h
 	var starting, homeless, failing, ending []*Pod
 	for _, p := range pods {
 		switch {
-		case c.serves(p):
+		case c.isServing(p):
 		case c.lacksNode(p):
 			homeless = append(homeless, p)
-		case p.terminating():
+		case p.isTerminating():
 			ending = append(ending, p)
-		case p.failure() != "" && !c.deservesRestart(p):
+		case p.failureReason() != "" && !c.deservesRestart(p):
 			failing = append(failing, p)
 		default:
 			starting = append(starting, p)
 		}
 	}
 
-	nodeAway := slices.ContainsFunc(w.GetNodes(), func(name string) bool { return c.node(name) != nil && !c.node(name).open() })
+	nodeAway := slices.ContainsFunc(w.GetNodes(), func(name string) bool { return c.node(name) != nil && !c.node(name).isSchedulable() })
 	// A StatefulSet creates no further pod while one is Pending, so one unschedulable pod can hold back several.
 	onlyHomeless := len(homeless) >= missing || (len(homeless) > 0 && len(failing) == 0)
 	switch {
 	case nodeAway && len(homeless) >= missing:
-		return NeedsNode, c.describe(homeless[0])
+		return NeedsNode, c.whyNotServing(homeless[0])
 	case len(starting) > 0:
-		return Starting, c.describe(starting[0])
+		return Starting, c.whyNotServing(starting[0])
 	case nodeAway && onlyHomeless:
-		return NeedsNode, c.describe(homeless[0])
+		return NeedsNode, c.whyNotServing(homeless[0])
 	case len(failing)+len(homeless) > 0:
-		return Failing, c.describe(slices.Concat(failing, homeless)[0])
+		return Failing, c.whyNotServing(slices.Concat(failing, homeless)[0])
 	case len(ending) > 0:
-		return Starting, c.describe(ending[0])
+		return Starting, c.whyNotServing(ending[0])
 	case nodeAway && w.GetKind() == DaemonSet:
 		return NeedsNode, "its node is down"
 	}
@@ -177,24 +177,24 @@ func (c *Cluster) deservesRestart(p *Pod) bool {
 			return false
 		}
 		id, ok := other.workload()
-		return ok && id != own && c.serves(other)
+		return ok && id != own && c.isServing(other)
 	})
 }
 
 // lacksNode reports whether no Node takes a pod, or its Node is down.
 func (c *Cluster) lacksNode(p *Pod) bool {
 	if p.Spec.NodeName == "" {
-		return p.unschedulable()
+		return p.isUnschedulable()
 	}
-	return !c.node(p.Spec.NodeName).ready()
+	return !c.node(p.Spec.NodeName).isReady()
 }
 
-// describe says why a pod takes no requests.
-func (c *Cluster) describe(p *Pod) string {
-	if node := p.Spec.NodeName; node != "" && !c.node(node).ready() {
+// whyNotServing says why a pod takes no requests.
+func (c *Cluster) whyNotServing(p *Pod) string {
+	if node := p.Spec.NodeName; node != "" && !c.node(node).isReady() {
 		return p.Metadata.Name + ": node " + node + " is not Ready"
 	}
-	return p.Metadata.Name + ": " + cmp.Or(p.failure(), c.lastWarning(p), p.progress())
+	return p.Metadata.Name + ": " + cmp.Or(p.failureReason(), c.lastWarning(p), p.progressText())
 }
 
 // Awaited returns the workloads for which waiting can help.

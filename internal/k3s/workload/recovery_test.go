@@ -13,12 +13,12 @@ import (
 	wt "github.com/homeiac/homelab/internal/k3s/workload/workloadtest"
 )
 
-func restarted(reason string, ago time.Duration) string {
+func restartedStatus(reason string, ago time.Duration) string {
 	return fmt.Sprintf("status: {containerStatuses: [{lastState: {terminated: {reason: %s, exitCode: 1}}, state: {running: {startedAt: %q}}}]}",
 		reason, now.Add(-ago).Format(time.RFC3339))
 }
 
-func TestAWorkloadIsBackWhenItIsAsReadyAsBefore(t *testing.T) {
+func TestWorkloadIsBackWhenAsReadyAsBefore(t *testing.T) {
 	const (
 		two        = "spec: {replicas: 2}"
 		quota      = "{spec: {replicas: 2}, status: {conditions: [{type: ReplicaFailure, reason: FailedCreate, message: exceeded quota}]}}"
@@ -58,15 +58,15 @@ func TestAWorkloadIsBackWhenItIsAsReadyAsBefore(t *testing.T) {
 		},
 		{
 			name: "Ready between two crashes", a: "", owner: "",
-			pods: next("a", restarted("Error", time.Second)), want: workload.Starting, says: "after a crash",
+			pods: next("a", restartedStatus("Error", time.Second)), want: workload.Starting, says: "after a crash",
 		},
 		{
 			name: "it has crashed once, long ago", a: "", owner: "",
-			pods: next("a", restarted("Error", time.Minute)), want: workload.Back, says: "",
+			pods: next("a", restartedStatus("Error", time.Minute)), want: workload.Back, says: "",
 		},
 		{
 			name: "it has restarted with its Node", a: "", owner: "",
-			pods: next("a", restarted("Unknown", time.Second)), want: workload.Back, says: "",
+			pods: next("a", restartedStatus("Unknown", time.Second)), want: workload.Back, says: "",
 		},
 		{
 			name: "no pod can be created", a: "", owner: quota, pods: pods{stays}, want: workload.Failing,
@@ -102,14 +102,14 @@ func TestAWorkloadIsBackWhenItIsAsReadyAsBefore(t *testing.T) {
 	}
 }
 
-func TestAWorkloadWithoutRoomDoesNotWaitForANodeThatWasDeleted(t *testing.T) {
+func TestUnschedulableWorkloadDoesNotWaitForDeletedNode(t *testing.T) {
 	c := twoNodes("", "", pods{wt.Pod("shop-1", "", wt.Unschedulable)})
 	if got := c.States([]*homelabv1.Workload{wt.Moved("shop", 1, "gone")})[0]; got.GetRecovery() != workload.Failing {
 		t.Errorf("state = %v, want Failing", got)
 	}
 }
 
-func TestAWorkloadWhoseObjectCannotBeReadIsNotTakenForDeleted(t *testing.T) {
+func TestUnreadableWorkloadDoesNotCountAsDeleted(t *testing.T) {
 	shop := wt.Moved("shop", 1, "a")
 	c := twoNodes("", "", nil)
 	c.Owners = map[workload.ID]workload.Owner{workload.IDOf(shop): {Unreadable: "conversion webhook failed"}}
@@ -177,7 +177,7 @@ func TestLongWaitShowsTheWarningOfKubernetes(t *testing.T) {
 
 func TestSummaryNamesReplicasThatEndOnOneNode(t *testing.T) {
 	moved := []*homelabv1.Workload{wt.Moved("shop", 2, "a")}
-	together := twoNodes("", "", both()).States(moved)
+	together := twoNodes("", "", twoReplicas()).States(moved)
 	apart := twoNodes("", "", pods{wt.Pod("shop-1", "a"), wt.Pod("shop-2", "b")}).States(moved)
 
 	for name, tc := range map[string]struct {
@@ -186,7 +186,7 @@ func TestSummaryNamesReplicasThatEndOnOneNode(t *testing.T) {
 	}{
 		"together in the end": {slices.Concat(apart, together), "all replicas of home/shop now run on a\nto spread them: kubectl -n home rollout restart deployment/shop"},
 		"apart again":         {states: slices.Concat(together, apart)},
-		"no other Node":       {states: twoNodes("", tainted, both()).States(moved)},
+		"no other Node":       {states: twoNodes("", tainted, twoReplicas()).States(moved)},
 	} {
 		if got := strings.Join(workload.Remarks(&homelabv1.Summary{Replicated: tc.states}), ""); got != tc.want {
 			t.Errorf("%s: got %q, want %q", name, got, tc.want)

@@ -26,13 +26,13 @@ type RemainingPods struct {
 func (c *Cluster) RemainingPods(pods, stranded []*Pod) (s RemainingPods) {
 	for _, p := range pods {
 		var underWay bool
-		switch budgets := c.keptAmong(p, stranded); {
-		case p.terminating():
+		switch budgets := c.blockingOrClosingBudgets(p, stranded); {
+		case p.isTerminating():
 			s.Ending = append(s.Ending, p.Path())
 			underWay = c.Now.Before(p.Metadata.DeletionTimestamp.Add(killTime))
 		case len(budgets) > 0:
 			s.Kept = append(s.Kept, p.Path())
-			underWay = c.canOpen(c.keptBy(p)) || p.ofOperator()
+			underWay = c.canOpen(c.blockingBudgets(p)) || p.isManagedByOperator()
 			for _, b := range budgets {
 				s.Budgets = append(s.Budgets, b.Metadata.path())
 			}
@@ -40,7 +40,7 @@ func (c *Cluster) RemainingPods(pods, stranded []*Pod) (s RemainingPods) {
 			s.Others = append(s.Others, p.Path())
 			s.Evictions = append(s.Evictions, p.Evict())
 		}
-		s.UnderWay = s.UnderWay || (underWay && c.node(p.Spec.NodeName).ready())
+		s.UnderWay = s.UnderWay || (underWay && c.node(p.Spec.NodeName).isReady())
 	}
 
 	s.Budgets = distinct(s.Budgets)
@@ -63,13 +63,13 @@ func (p RemainingPods) Pods() []string { return slices.Concat(p.Kept, p.Ending, 
 func (p RemainingPods) String() string {
 	var parts []string
 	if len(p.Kept) > 0 {
-		parts = append(parts, fmt.Sprintf("PodDisruptionBudget %s prevents the eviction of %s", few(p.Budgets), few(p.Kept)))
+		parts = append(parts, fmt.Sprintf("PodDisruptionBudget %s prevents the eviction of %s", abbreviateNames(p.Budgets), abbreviateNames(p.Kept)))
 	}
 	if len(p.Ending) > 0 {
-		parts = append(parts, "still terminating: "+few(p.Ending))
+		parts = append(parts, "still terminating: "+abbreviateNames(p.Ending))
 	}
 	if len(p.Others) > 0 {
-		parts = append(parts, "not evicted: "+few(p.Others))
+		parts = append(parts, "not evicted: "+abbreviateNames(p.Others))
 	}
 	return strings.Join(parts, "; ")
 }
@@ -86,4 +86,4 @@ func (p RemainingPods) Advice() string {
 // mostNames is how many objects one line names.
 const mostNames = 5
 
-func few(names []string) string { return human.Abbreviate(names, mostNames) }
+func abbreviateNames(names []string) string { return human.Abbreviate(names, mostNames) }

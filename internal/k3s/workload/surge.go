@@ -51,14 +51,14 @@ func (o Owner) allowsSurge() bool {
 	return strategy.Type == "RollingUpdate" && maxSurge != "0" && o.Metadata.Annotations[SurgeAnnotation] != "false"
 }
 
-// surges reports whether an outage starts the replacement of a Ready pod first.
-func (c *Cluster) surges(p *Pod, o *homelabv1.Outage) bool {
+// startsReplacementFirst reports whether an outage starts the replacement of a Ready pod first.
+func (c *Cluster) startsReplacementFirst(p *Pod, o *homelabv1.Outage) bool {
 	id, _ := p.workload()
 	if !o.GetSurges() || !p.MayRunTwice() || !c.Owners[id].allowsSurge() || !c.canMove(p, o.GetNodes()) {
 		return false
 	}
 
-	budgets := c.keptBy(p)
+	budgets := c.blockingBudgets(p)
 	canLeaveThen := len(budgets) == 0 || (len(budgets) == 1 && budgets[0].Status.CurrentHealthy >= budgets[0].Status.DesiredHealthy)
 	release := p.renameLabel(HashLabel, ReleasedLabel)
 	services := len(c.servicesOf(p, nil))
@@ -87,5 +87,5 @@ func (c *Cluster) TaintChanges(pending []string) (add, remove []Change) {
 // Findings returns the pods that need attention between runs.
 func (c *Cluster) Findings() *homelabv1.PodFindings {
 	_, untaint := c.TaintChanges(nil)
-	return &homelabv1.PodFindings{Released: paths(c.releasedPods()), CanSettle: c.PlanMoves().Acts() || len(untaint) > 0, Stuck: c.stuckPods()}
+	return &homelabv1.PodFindings{Released: podPaths(c.releasedPods()), CanSettle: c.PlanMoves().Acts() || len(untaint) > 0, Stuck: c.stuckPods()}
 }

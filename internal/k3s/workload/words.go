@@ -38,12 +38,12 @@ func Outcome(states []*homelabv1.WorkloadState) (back, needNode string) {
 	}
 
 	if len(waiting) > 0 {
-		needNode = "these workloads cannot recover until their node is schedulable again: " + few(ownFirst(waiting))
+		needNode = "these workloads cannot recover until their node is schedulable again: " + abbreviateNames(withK3sLast(waiting))
 	}
 	if len(returned) == 0 {
 		return "no workload to wait for", needNode
 	}
-	return "these workloads are Ready again: " + few(ownFirst(returned)), needNode
+	return "these workloads are Ready again: " + abbreviateNames(withK3sLast(returned)), needNode
 }
 
 // NotBack returns the message for workloads that have stopped a change, with its fixes. There must be at least one workload.
@@ -101,12 +101,12 @@ func Warnings(impacts []*homelabv1.Impact) (lines []string) {
 	single := down[homelabv1.DownCause_DOWN_CAUSE_ONE_REPLICA]
 	noNode := "no other node can run them"
 	if len(closed) > 0 {
-		noNode += " (cordoned or not Ready: " + few(distinct(closed)) + ")"
+		noNode += " (cordoned or not Ready: " + abbreviateNames(distinct(closed)) + ")"
 	}
 
 	add := func(what string, names []string) {
 		if len(names) > 0 {
-			lines = append(lines, what+": "+few(ownFirst(names)))
+			lines = append(lines, what+": "+abbreviateNames(withK3sLast(names)))
 		}
 	}
 	add("these workloads will be unavailable while their node is down, because they use a local volume", down[homelabv1.DownCause_DOWN_CAUSE_LOCAL_VOLUME])
@@ -147,7 +147,7 @@ func WhyWait(impact *homelabv1.Impact) string {
 		}
 	}
 	if len(impact.GetJobs()) > 0 {
-		return "these Jobs are running: " + few(impact.GetJobs())
+		return "these Jobs are running: " + abbreviateNames(impact.GetJobs())
 	}
 	return ""
 }
@@ -161,7 +161,7 @@ func Surges(impacts []*homelabv1.Impact) string {
 	if len(all) == 0 {
 		return ""
 	}
-	return "a replacement pod starts before the old pod stops: " + few(ownFirst(all))
+	return "a replacement pod starts before the old pod stops: " + abbreviateNames(withK3sLast(all))
 }
 
 // Crowded returns the workloads whose replicas share one Node. Of several states of a workload, the last counts.
@@ -194,8 +194,8 @@ func ToSkip(purpose string, states []*homelabv1.WorkloadState) remediation.Way {
 	return remediation.Resume.To(purpose, IDOf(states[0].GetWorkload()).Path())
 }
 
-// ownFirst sorts the names of objects, those of k3s last.
-func ownFirst(paths []string) []string {
+// withK3sLast sorts the names of objects, those of k3s last.
+func withK3sLast(paths []string) []string {
 	var own, system []string
 	for _, path := range distinct(paths) {
 		if strings.HasPrefix(path, "kube-system/") {
@@ -223,5 +223,5 @@ func Overridden(o *homelabv1.Override) string {
 	if len(o.GetBudgets()) == 0 {
 		return o.GetGuest() + ": continued although the node still had pods"
 	}
-	return o.GetGuest() + ": overrode PodDisruptionBudget " + few(o.GetBudgets())
+	return o.GetGuest() + ": overrode PodDisruptionBudget " + abbreviateNames(o.GetBudgets())
 }

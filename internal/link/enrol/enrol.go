@@ -99,7 +99,7 @@ func (r Daemon) Enrol(ctx context.Context, q Request) error {
 		return errdefs.Errorf(errdefs.ErrInvalid, "the token is for %s, %s", token.Identity, r.WrongRoleHint)
 	}
 
-	d, write, err := r.config(q, token.Name)
+	d, write, err := r.loadOrNewConfig(q, token.Name)
 	if err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (r Daemon) Enrol(ctx context.Context, q Request) error {
 		return err
 	}
 	if write {
-		if err := r.write(q, d, resp); err != nil {
+		if err := r.appendConfig(q, d, resp); err != nil {
 			return err
 		}
 		fmt.Fprintf(q.Out, "configuration written: %s\n", q.Config)
@@ -153,8 +153,8 @@ func loadKey(file string, out io.Writer) (crypto.Signer, error) {
 	return pki.LoadOrCreateKey(file)
 }
 
-// config returns the existing configuration, or a new configuration with write set to true.
-func (r Daemon) config(q Request, name string) (d config.Daemon, write bool, err error) {
+// loadOrNewConfig returns the existing configuration, or a new configuration with write set to true.
+func (r Daemon) loadOrNewConfig(q Request, name string) (d config.Daemon, write bool, err error) {
 	var says map[string]any
 	_, err = config.Read(q.Config, &says)
 	if err == nil && says != nil {
@@ -195,8 +195,8 @@ func writeTrust(d config.Daemon, told *trustv1.Trust) error {
 	return gossip.WriteKeys(d.GossipKeys, told.GetGossipKeys())
 }
 
-// write appends the configuration to the file, below any comments in it.
-func (r Daemon) write(q Request, d config.Daemon, resp *trustv1.EnrolResponse) (err error) {
+// appendConfig appends the configuration to the file, below any comments in it.
+func (r Daemon) appendConfig(q Request, d config.Daemon, resp *trustv1.EnrolResponse) (err error) {
 	d.Advertise = q.Advertise
 	if d.Advertise == "" && len(resp.GetAddresses()) > 0 {
 		d.Advertise = resp.GetAddresses()[0]

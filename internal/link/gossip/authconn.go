@@ -71,15 +71,15 @@ func (v *authenticatedConn) receive() ([]byte, error) {
 	}
 
 	for _, key := range v.keys.GetKeys() {
-		if decrypts(key, message.Bytes()) {
+		if canDecrypt(key, message.Bytes()) {
 			return message.Bytes(), nil
 		}
 	}
 	return nil, errNoKey
 }
 
-// decrypts reports whether key decrypts the message, which includes its header.
-func decrypts(key, message []byte) bool {
+// canDecrypt reports whether key decrypts the message, which includes its header.
+func canDecrypt(key, message []byte) bool {
 	body := message[headerSize:]
 	if len(body) < 1+nonceSize {
 		return false

@@ -22,7 +22,7 @@ func TestBenchDetection(t *testing.T) {
 		all = append(all, n.start(i, pki.RoleAgent, fmt.Sprintf("pve%d", i)))
 	}
 	for _, p := range all {
-		p.eventually(t, "all", alive(5))
+		p.waitForPeers(t, "all", allAlive(5))
 	}
 
 	var took []time.Duration
@@ -31,14 +31,14 @@ func TestBenchDetection(t *testing.T) {
 		start := time.Now()
 		off.cable.cut.Store(true)
 		for _, p := range all[:5] {
-			p.eventually(t, "pve5 silent", dead("pve5"))
+			p.waitForPeers(t, "pve5 silent", peerIsDead("pve5"))
 		}
 		took = append(took, time.Since(start))
 
-		off.end(t)
+		off.stopGracefully(t)
 		all[5] = n.start(5, pki.RoleAgent, "pve5")
 		for _, p := range all {
-			p.eventually(t, "all again", alive(5))
+			p.waitForPeers(t, "all again", allAlive(5))
 		}
 	}
 

@@ -52,7 +52,7 @@ func FuzzMeta(f *testing.F) {
 	})
 }
 
-func TestOnlySoManyPeersAreRemembered(t *testing.T) {
+func TestPeerListIsBounded(t *testing.T) {
 	p := newPeers("controller/self", slog.New(slog.DiscardHandler))
 	for i := range maxPeers + 100 {
 		p.NotifyJoin(&memberlist.Node{Name: fmt.Sprintf("agent/pve%d", i), Meta: []byte(`{}`)})

@@ -118,7 +118,7 @@ func New(cfg Config) (*Gossip, error) {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "gossip: RPC address %q is not IP:PORT", cfg.RPCAddress)
 	}
 
-	ring, err := keyring(cfg.Keys)
+	ring, err := newKeyring(cfg.Keys)
 	if err != nil {
 		return nil, err
 	}
@@ -164,7 +164,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	// The transport outlives ctx, so that the leave can still be sent.
 	netCtx, cut := context.WithCancel(context.WithoutCancel(ctx))
 	defer cut()
-	ml, self, err := g.create(netCtx)
+	ml, self, err := g.createMemberlist(netCtx)
 	if err != nil {
 		return err
 	}
@@ -196,7 +196,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	return err
 }
 
-func (g *Gossip) create(ctx context.Context) (*memberlist.Memberlist, *self, error) {
+func (g *Gossip) createMemberlist(ctx context.Context) (*memberlist.Memberlist, *self, error) {
 	bridge := newLogBridge(g.cfg.Log)
 	at := netip.AddrPortFrom(netip.MustParseAddr(g.cfg.Bind), uint16(g.cfg.Port)) // New has checked both
 	network, err := listen(ctx, at, g.ring, bridge)

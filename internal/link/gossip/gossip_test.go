@@ -64,12 +64,12 @@ func (n *network) start(host int, role, name string, change ...func(*Config)) *p
 	ctx, stop := context.WithCancel(context.Background())
 	p.stop = stop
 	go func() { p.ended <- g.Run(ctx) }()
-	n.t.Cleanup(func() { p.end(n.t) })
+	n.t.Cleanup(func() { p.stopGracefully(n.t) })
 	return p
 }
 
-// end stops it politely; again is nothing.
-func (p *process) end(t *testing.T) {
+// stopGracefully stops it politely; again is nothing.
+func (p *process) stopGracefully(t *testing.T) {
 	t.Helper()
 	p.stop()
 	if err, ok := <-p.ended; ok {
@@ -83,11 +83,11 @@ func (p *process) end(t *testing.T) {
 // kill ends it without a word.
 func (p *process) kill(t *testing.T) {
 	p.cable.cut.Store(true)
-	p.end(t)
+	p.stopGracefully(t)
 }
 
-// eventually waits until p sees what is wanted.
-func (p *process) eventually(t *testing.T, what string, ok func([]Peer) bool) []Peer {
+// waitForPeers waits until p sees what is wanted.
+func (p *process) waitForPeers(t *testing.T, what string, ok func([]Peer) bool) []Peer {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -103,7 +103,7 @@ func (p *process) eventually(t *testing.T, what string, ok func([]Peer) bool) []
 	}
 }
 
-func named(peers []Peer, name string) Peer {
+func peerNamed(peers []Peer, name string) Peer {
 	i := slices.IndexFunc(peers, func(p Peer) bool { return p.Name == name })
 	if i < 0 {
 		return Peer{}
@@ -111,14 +111,14 @@ func named(peers []Peer, name string) Peer {
 	return peers[i]
 }
 
-func alive(n int) func([]Peer) bool {
+func allAlive(n int) func([]Peer) bool {
 	return func(all []Peer) bool {
 		return len(all) == n && !slices.ContainsFunc(all, func(p Peer) bool { return !p.Alive })
 	}
 }
 
-func dead(name string) func([]Peer) bool {
-	return func(all []Peer) bool { p := named(all, name); return p.Name != "" && !p.Alive }
+func peerIsDead(name string) func([]Peer) bool {
+	return func(all []Peer) bool { p := peerNamed(all, name); return p.Name != "" && !p.Alive }
 }
 
 // cable is a network connection that can be cut: nothing comes or goes, and
@@ -195,9 +195,9 @@ func TestPeersFindEachOther(t *testing.T) {
 	two := n.start(2, pki.RoleAgent, "pve2", func(c *Config) { c.Seeds = []string{n.ip(1)} })
 	ctl := n.start(3, pki.RoleController, "pve1") // a controller may be called as a host
 	one := n.start(1, pki.RoleAgent, "pve1")
-	got := ctl.eventually(t, "both agents", alive(2))
-	two.eventually(t, "all", alive(2))
-	one.eventually(t, "all", alive(2))
+	got := ctl.waitForPeers(t, "both agents", allAlive(2))
+	two.waitForPeers(t, "all", allAlive(2))
+	one.waitForPeers(t, "all", allAlive(2))
 
 	for i := range got {
 		if got[i].Since.Before(before) || got[i].Started.Before(before.Truncate(time.Millisecond)) {
@@ -214,9 +214,9 @@ func TestPeersFindEachOther(t *testing.T) {
 		t.Errorf("peers (-want +got):\n%s", diff)
 	}
 
-	one.end(t)
-	left := ctl.eventually(t, "pve1 gone", dead("pve1"))
-	if !named(left, "pve1").LeftGracefully {
+	one.stopGracefully(t)
+	left := ctl.waitForPeers(t, "pve1 gone", peerIsDead("pve1"))
+	if !peerNamed(left, "pve1").LeftGracefully {
 		t.Error("a polite end was not taken for one")
 	}
 }
@@ -226,7 +226,7 @@ func TestPeerWithoutTheKeyCannotJoin(t *testing.T) {
 	n := newNetwork(t)
 	one := n.start(1, pki.RoleAgent, "pve1")
 	two := n.start(2, pki.RoleAgent, "pve2")
-	one.eventually(t, "pve2", alive(1))
+	one.waitForPeers(t, "pve2", allAlive(1))
 
 	stranger := n.start(66, pki.RoleAgent, "pve66", func(c *Config) { c.Keys = [][]byte{NewKey()} })
 	// One who sends without encrypting.
@@ -248,7 +248,7 @@ func TestPeerWithoutTheKeyCannotJoin(t *testing.T) {
 	// for the strangers too.
 	n.start(3, pki.RoleAgent, "pve3")
 	for _, p := range []*process{one, two} {
-		p.eventually(t, "pve3 and no stranger", alive(2))
+		p.waitForPeers(t, "pve3 and no stranger", allAlive(2))
 	}
 	if got := stranger.Peers(); len(got) != 0 {
 		t.Errorf("the stranger sees %+v", got)
@@ -262,22 +262,22 @@ func TestKeysChangeOneHostAtATime(t *testing.T) {
 	fresh := NewKey()
 	one := n.start(1, pki.RoleAgent, "pve1", func(c *Config) { c.Keys = [][]byte{old, fresh} })
 	two := n.start(2, pki.RoleAgent, "pve2", func(c *Config) { c.Keys = [][]byte{fresh, old} })
-	one.eventually(t, "pve2", alive(1))
-	two.eventually(t, "pve1", alive(1))
+	one.waitForPeers(t, "pve2", allAlive(1))
+	two.waitForPeers(t, "pve1", allAlive(1))
 }
 
-func TestAHostThatGoesOffAndComesBack(t *testing.T) {
+func TestHostGoesOffAndComesBack(t *testing.T) {
 	t.Parallel()
 	n := newNetwork(t)
 	ctl := n.start(10, pki.RoleController, "controller-1")
 	n.start(1, pki.RoleAgent, "pve1")
 	n.start(2, pki.RoleAgent, "pve2")
 	off := n.start(3, pki.RoleAgent, "pve3")
-	first := named(ctl.eventually(t, "all", alive(3)), "pve3")
+	first := peerNamed(ctl.waitForPeers(t, "all", allAlive(3)), "pve3")
 
 	off.kill(t)
 	start := time.Now()
-	silent := named(ctl.eventually(t, "pve3 silent", dead("pve3")), "pve3")
+	silent := peerNamed(ctl.waitForPeers(t, "pve3 silent", peerIsDead("pve3")), "pve3")
 	if silent.LeftGracefully {
 		t.Error("a killed peer counts as having left gracefully")
 	}
@@ -286,7 +286,7 @@ func TestAHostThatGoesOffAndComesBack(t *testing.T) {
 	}
 
 	n.start(3, pki.RoleAgent, "pve3", func(c *Config) { c.Version = "v2" })
-	back := named(ctl.eventually(t, "pve3 back", alive(3)), "pve3")
+	back := peerNamed(ctl.waitForPeers(t, "pve3 back", allAlive(3)), "pve3")
 	if want := "v2"; back.Version != want {
 		t.Errorf("Version = %q, want %q", back.Version, want)
 	}
@@ -301,24 +301,24 @@ func TestAHostThatGoesOffAndComesBack(t *testing.T) {
 	}
 }
 
-func TestAQuickRestartIsTheSamePeer(t *testing.T) {
+func TestQuickRestartIsTheSamePeer(t *testing.T) {
 	t.Parallel()
 	n := newNetwork(t)
 	ctl := n.start(10, pki.RoleController, "controller-1")
 	n.start(1, pki.RoleAgent, "pve1")
 	two := n.start(2, pki.RoleAgent, "pve2")
-	ctl.eventually(t, "all", alive(2))
+	ctl.waitForPeers(t, "all", allAlive(2))
 
 	two.kill(t)
 	n.start(2, pki.RoleAgent, "pve2", func(c *Config) { c.RPCAddress = n.ip(2) + ":7444" })
-	got := ctl.eventually(t, "pve2 anew", func(all []Peer) bool {
-		p := named(all, "pve2")
+	got := ctl.waitForPeers(t, "pve2 anew", func(all []Peer) bool {
+		p := peerNamed(all, "pve2")
 		return p.Alive && p.Address == n.ip(2)+":7444"
 	})
 	if len(got) != 2 {
 		t.Errorf("peers = %+v, want 2", got)
 	}
-	if got := named(got, "pve2").Conflict; got != "" {
+	if got := peerNamed(got, "pve2").Conflict; got != "" {
 		t.Errorf("Conflict = %q, want none", got)
 	}
 }
@@ -339,13 +339,13 @@ func restartUnnoticed(t *testing.T) time.Duration {
 	two := n.start(2, pki.RoleAgent, "pve2", alone)
 	ctl := n.start(9, pki.RoleController, "controller-1", alone)
 	for _, p := range []*process{one, two, ctl} {
-		p.eventually(t, "all", alive(2))
+		p.waitForPeers(t, "all", allAlive(2))
 	}
 	ctl.kill(t)
 	began := time.Now()
-	n.start(9, pki.RoleController, "controller-1", alone).eventually(t, "the agents", alive(2))
+	n.start(9, pki.RoleController, "controller-1", alone).waitForPeers(t, "the agents", allAlive(2))
 	for _, p := range []*process{one, two} {
-		if c := named(p.Peers(), "controller-1"); !c.Alive {
+		if c := peerNamed(p.Peers(), "controller-1"); !c.Alive {
 			t.Errorf("%s noticed it", p.cfg.Name)
 		}
 	}
@@ -359,14 +359,14 @@ func TestBothSidesOfAPartitionMeetAgain(t *testing.T) {
 	two := n.start(2, pki.RoleAgent, "pve2", func(c *Config) { c.Seeds = nil })
 	three := n.start(3, pki.RoleAgent, "pve3", func(c *Config) { c.Seeds = []string{n.ip(1), n.ip(2)} })
 	for _, p := range []*process{one, two, three} {
-		p.eventually(t, "all", alive(2))
+		p.waitForPeers(t, "all", allAlive(2))
 	}
 	two.cable.cut.Store(true) // it knows no seeds: only what it remembers
-	one.eventually(t, "pve2 gone", dead("pve2"))
-	two.eventually(t, "all gone", func(all []Peer) bool { return dead("pve1")(all) && dead("pve3")(all) })
+	one.waitForPeers(t, "pve2 gone", peerIsDead("pve2"))
+	two.waitForPeers(t, "all gone", func(all []Peer) bool { return peerIsDead("pve1")(all) && peerIsDead("pve3")(all) })
 	two.cable.cut.Store(false)
 	for _, p := range []*process{one, two, three} {
-		p.eventually(t, "all again", alive(2))
+		p.waitForPeers(t, "all again", allAlive(2))
 	}
 }
 
@@ -375,15 +375,15 @@ func TestDuplicatePeerNamesAreAConflict(t *testing.T) {
 	n := newNetwork(t)
 	one := n.start(1, pki.RoleAgent, "pve1")
 	two := n.start(2, pki.RoleAgent, "pve2")
-	one.eventually(t, "pve2", alive(1))
-	two.eventually(t, "pve1", alive(1))
+	one.waitForPeers(t, "pve2", allAlive(1))
+	two.waitForPeers(t, "pve1", allAlive(1))
 
 	n.start(9, pki.RoleAgent, "pve2", func(c *Config) { c.Seeds = []string{n.ip(1)} })
-	got := one.eventually(t, "conflict", func(all []Peer) bool { return named(all, "pve2").Conflict != "" })
+	got := one.waitForPeers(t, "conflict", func(all []Peer) bool { return peerNamed(all, "pve2").Conflict != "" })
 	if len(got) != 1 {
 		t.Errorf("peers = %+v, want 1", got)
 	}
-	p := named(got, "pve2")
+	p := peerNamed(got, "pve2")
 	if want := n.ip(9) + ":7946"; p.Conflict != want {
 		t.Errorf("Conflict = %q, want %q", p.Conflict, want)
 	}
@@ -418,7 +418,7 @@ func TestConfigFaults(t *testing.T) {
 	}
 }
 
-func TestAnAddressInUseEndsRun(t *testing.T) {
+func TestRunFailsIfAddressIsInUse(t *testing.T) {
 	t.Parallel()
 	n := newNetwork(t)
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", n.ip(1)+":7946")
@@ -477,8 +477,8 @@ func TestKeysChangeWhileItRuns(t *testing.T) {
 	n := newNetwork(t)
 	one := n.start(1, pki.RoleController, "c1")
 	two := n.start(2, pki.RoleAgent, "pve1")
-	one.eventually(t, "both", alive(1))
-	two.eventually(t, "both", alive(1))
+	one.waitForPeers(t, "both", allAlive(1))
+	two.waitForPeers(t, "both", allAlive(1))
 
 	fresh := NewKey()
 	// Everybody can receive with the new one before anybody sends with it.
@@ -494,11 +494,11 @@ func TestKeysChangeWhileItRuns(t *testing.T) {
 	n.start(3, pki.RoleAgent, "old")
 	n.keys = [][]byte{fresh}
 	n.start(4, pki.RoleAgent, "new")
-	peers := one.eventually(t, "the one with the new key", func(all []Peer) bool { return named(all, "new").Alive })
-	if named(peers, "old").Name != "" {
+	peers := one.waitForPeers(t, "the one with the new key", func(all []Peer) bool { return peerNamed(all, "new").Alive })
+	if peerNamed(peers, "old").Name != "" {
 		t.Errorf("peers = %+v, want none with only the old key", peers)
 	}
-	if !named(peers, "pve1").Alive {
+	if !peerNamed(peers, "pve1").Alive {
 		t.Errorf("peers = %+v, want pve1 alive", peers)
 	}
 

@@ -63,7 +63,7 @@ func WriteKeys(file string, keys [][]byte) error { return durable.Write(file, En
 
 // CheckKeys returns ErrInvalid when the keys cannot be used.
 func CheckKeys(keys [][]byte) error {
-	_, err := keyring(keys)
+	_, err := newKeyring(keys)
 	return err
 }
 
@@ -94,7 +94,7 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 	return nil
 }
 
-func keyring(keys [][]byte) (*memberlist.Keyring, error) {
+func newKeyring(keys [][]byte) (*memberlist.Keyring, error) {
 	if len(keys) == 0 {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "gossip: no key, but encryption is required")
 	}

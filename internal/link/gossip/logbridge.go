@@ -31,15 +31,15 @@ func (b *logBridge) Write(line []byte) (int, error) {
 		b.to.Debug("gossip", "memberlist", text)
 		return len(line), nil
 	}
-	from := source(text)
+	from := senderAddress(text)
 	b.failures.Report(from, func(n int) {
 		b.to.Warn("gossip that cannot be decrypted: from a foreign machine, or a host with another gossip key", "address", from, "memberlist", text, "count", n)
 	}, func(n int) { b.to.Warn("gossip that cannot be decrypted, from many addresses", "count", n) })
 	return len(line), nil
 }
 
-// source returns the sender's IP address in a memberlist log line, or "" if the line has none.
-func source(text string) string {
+// senderAddress returns the sender's IP address in a memberlist log line, or "" if the line has none.
+func senderAddress(text string) string {
 	i := strings.LastIndex(text, "from")
 	if i < 0 {
 		return ""

@@ -38,7 +38,7 @@ func TestSourceAddressIsReadFromALogLine(t *testing.T) {
 		"Decrypt packet failed: x from=10.0.0.9:7946": "10.0.0.9", "Decrypt failed: x from [fd00::9]:1": "fd00::9",
 		"Decrypt failed: x from=<unknown address>": "", "Decrypt failed": "",
 	} {
-		if got := source(text); got != want {
+		if got := senderAddress(text); got != want {
 			t.Errorf("source(%q) = %q, want %q", text, got, want)
 		}
 	}

@@ -109,8 +109,8 @@ func (p *peers) watch(ctx context.Context) <-chan struct{} {
 	return c
 }
 
-// changed notifies the watchers. The lock must be held.
-func (p *peers) changed() {
+// notifyWatchers notifies the watchers. The lock must be held.
+func (p *peers) notifyWatchers() {
 	for c := range p.watchers {
 		select {
 		case c <- struct{}{}:
@@ -182,7 +182,7 @@ func (p *peers) update(n *memberlist.Node, message string) {
 	m.LeftGracefully = told.Leaving
 	m.gossip = gossipAddress(n)
 
-	p.changed()
+	p.notifyWatchers()
 	if message != "" {
 		p.log.Info(message, "peer", name, "role", role, "address", m.Address, "version", m.Version)
 	}
@@ -219,7 +219,7 @@ func (p *peers) NotifyLeave(n *memberlist.Node) {
 	// The peer's earlier announcement has set m.LeftGracefully.
 	m.Alive = false
 	m.Since = p.now()
-	p.changed()
+	p.notifyWatchers()
 	p.log.Info("peer is gone", "peer", m.Name, "role", m.Role, "leftByItself", m.LeftGracefully)
 }
 
@@ -246,7 +246,7 @@ func (p *peers) NotifyConflict(existing, other *memberlist.Node) {
 	m.Conflict = second.String()
 	m.conflictAt = p.now()
 	if news {
-		p.changed()
+		p.notifyWatchers()
 		p.log.Error("two processes have one name: give one another name", "name", existing.Name, "first", first, "second", second)
 	}
 }

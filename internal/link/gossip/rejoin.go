@@ -49,7 +49,7 @@ func (r *rejoin) run(ctx context.Context) error {
 			tick.Reset(rejoinTick)
 		}
 
-		for _, addr := range due(targets, attempts, time.Now()) {
+		for _, addr := range claimDueTargets(targets, attempts, time.Now()) {
 			group.Go(func() error {
 				// A peer that answers becomes alive. memberlist logs a failed join at debug level.
 				if r.join(addr.String()) == nil {
@@ -67,7 +67,7 @@ func (r *rejoin) run(ctx context.Context) error {
 		case <-ctx.Done():
 			return group.Wait()
 		case addr := <-ended:
-			attempts[addr].ended(time.Now())
+			attempts[addr].scheduleRetry(time.Now())
 		case <-tick.C:
 		}
 	}
@@ -85,9 +85,9 @@ func (r *rejoin) targets() []netip.AddrPort {
 	return all
 }
 
-// due returns the targets to contact now, and marks them as in progress. It forgets addresses that
+// claimDueTargets returns the targets to contact now, and marks them as in progress. It forgets addresses that
 // are no longer targets, which resets their backoff.
-func due(targets []netip.AddrPort, attempts map[netip.AddrPort]*attempt, now time.Time) []netip.AddrPort {
+func claimDueTargets(targets []netip.AddrPort, attempts map[netip.AddrPort]*attempt, now time.Time) []netip.AddrPort {
 	wanted := make(map[netip.AddrPort]bool)
 	var ask []netip.AddrPort
 	for _, t := range targets {
@@ -111,7 +111,7 @@ func due(targets []netip.AddrPort, attempts map[netip.AddrPort]*attempt, now tim
 	return ask
 }
 
-func (a *attempt) ended(now time.Time) {
+func (a *attempt) scheduleRetry(now time.Time) {
 	a.inProgress = false
 	a.next = now.Add(a.pause)
 	a.pause = min(2*a.pause, rejoinMax)

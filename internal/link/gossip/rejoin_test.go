@@ -16,15 +16,15 @@ func TestRejoinBacksOffForUnreachablePeers(t *testing.T) {
 	var pauses []time.Duration
 	last := now
 	for range 8 {
-		for len(due([]netip.AddrPort{addr}, attempts, now)) == 0 {
+		for len(claimDueTargets([]netip.AddrPort{addr}, attempts, now)) == 0 {
 			now = now.Add(rejoinTick)
 		}
 		pauses = append(pauses, now.Sub(last))
 		last = now
-		if again := due([]netip.AddrPort{addr}, attempts, now.Add(time.Hour)); len(again) != 0 {
+		if again := claimDueTargets([]netip.AddrPort{addr}, attempts, now.Add(time.Hour)); len(again) != 0 {
 			t.Fatal("asked twice at a time")
 		}
-		attempts[addr].ended(now)
+		attempts[addr].scheduleRetry(now)
 	}
 
 	s := time.Second
@@ -33,7 +33,7 @@ func TestRejoinBacksOffForUnreachablePeers(t *testing.T) {
 		t.Errorf("pauses (-want +got):\n%s", diff)
 	}
 
-	due(nil, attempts, now)
+	claimDueTargets(nil, attempts, now)
 	if len(attempts) != 0 {
 		t.Error("an address that is alive again is not forgotten")
 	}

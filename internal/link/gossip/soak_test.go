@@ -32,7 +32,7 @@ func TestSoakGossip(t *testing.T) {
 	}
 	since := make(map[string]time.Time)
 	for _, p := range all {
-		for _, peer := range p.eventually(t, "all", alive(5)) {
+		for _, peer := range p.waitForPeers(t, "all", allAlive(5)) {
 			since[p.cfg.Name+peer.Role+peer.Name] = peer.Since
 		}
 	}

@@ -61,14 +61,14 @@ func listen(ctx context.Context, at netip.AddrPort, keys *memberlist.Keyring, to
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
 	}
 	t.ctx, t.cut = context.WithCancel(ctx)
-	t.readers.Go(t.receive)
-	t.readers.Go(t.accept)
+	t.readers.Go(t.receivePackets)
+	t.readers.Go(t.acceptStreams)
 	return t, nil
 }
 
-// receive passes packets to memberlist until the context ends. It copies each packet into a buffer
+// receivePackets passes packets to memberlist until the context ends. It copies each packet into a buffer
 // of the exact size.
-func (t *transport) receive() {
+func (t *transport) receivePackets() {
 	buffer := make([]byte, maxPacket)
 	for {
 		n, from, err := t.udp.ReadFromUDPAddrPort(buffer)
@@ -93,8 +93,8 @@ func (t *transport) receive() {
 	}
 }
 
-// accept passes streams to memberlist as authenticatedConns, until the context ends.
-func (t *transport) accept() {
+// acceptStreams passes streams to memberlist as authenticatedConns, until the context ends.
+func (t *transport) acceptStreams() {
 	for {
 		conn, err := t.tcp.AcceptTCP()
 		if err != nil {

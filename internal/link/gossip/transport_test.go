@@ -13,7 +13,7 @@ import (
 // listen is a transport of that host's.
 func (n *network) listen(host int) *transport {
 	n.t.Helper()
-	ring, err := keyring(n.keys)
+	ring, err := newKeyring(n.keys)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -26,7 +26,7 @@ func (n *network) listen(host int) *transport {
 	return t
 }
 
-func TestAPacketHasMemoryOfItsOwnAndNoMoreThanItNeeds(t *testing.T) {
+func TestPacketGetsOwnBufferOfExactSize(t *testing.T) {
 	n := newNetwork(t)
 	one := n.listen(1)
 	two := n.listen(2)

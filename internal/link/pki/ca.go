@@ -114,7 +114,7 @@ func (ca *CA) NewIssuing(name string, lifetime time.Duration, now time.Time) (*C
 
 func caTemplate(name, fleet string, lifetime time.Duration, now time.Time) *x509.Certificate {
 	return &x509.Certificate{
-		SerialNumber:          serial(),
+		SerialNumber:          randomSerial(),
 		Subject:               pkix.Name{CommonName: name, Organization: []string{fleet}},
 		NotBefore:             now.Add(-backdate),
 		NotAfter:              now.Add(lifetime),
@@ -253,7 +253,7 @@ func (ca *CA) Sign(public crypto.PublicKey, id Identity, addresses []netip.Addr,
 		usage = append(usage, x509.ExtKeyUsageServerAuth)
 	}
 	template := &x509.Certificate{
-		SerialNumber: serial(),
+		SerialNumber: randomSerial(),
 		Subject: pkix.Name{
 			CommonName: id.Name, OrganizationalUnit: []string{id.Role}, Organization: []string{id.Fleet},
 		},
@@ -288,7 +288,7 @@ func (p *Pair) Write(certFile, keyFile string) error {
 	return writeFile(certFile, p.Cert)
 }
 
-func serial() *big.Int {
+func randomSerial() *big.Int {
 	// 127 random bits, never zero: RFC 5280 allows 20 octets, positive.
 	limit := new(big.Int).Lsh(big.NewInt(1), 127)
 	n, err := rand.Int(rand.Reader, limit)

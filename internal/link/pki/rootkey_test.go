@@ -18,7 +18,7 @@ func chainOf(ca *CA, role string) []*x509.Certificate {
 	return CertificatesIn(must(ca.Issue(Identity{Role: role, Name: "one"}, time.Hour, time.Now())).Cert)
 }
 
-func TestARetiredCAKeepsItsAgentsAndLosesItsController(t *testing.T) {
+func TestRetiredCAKeepsAgentsAndLosesController(t *testing.T) {
 	now := time.Now()
 	root := must(NewCA("home", time.Hour, now))
 	old := must(root.NewIssuing("pve1", time.Hour, now))
@@ -37,7 +37,7 @@ func TestARetiredCAKeepsItsAgentsAndLosesItsController(t *testing.T) {
 	}
 }
 
-func TestTheRootKeyAloneSignsForItsFleet(t *testing.T) {
+func TestRootKeyAloneSignsForItsFleet(t *testing.T) {
 	now := time.Now()
 	root := must(NewCA("home", time.Hour, now))
 	other := must(NewCA("home", time.Hour, now))

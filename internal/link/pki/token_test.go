@@ -19,7 +19,7 @@ func newToken(t *testing.T) pki.Token {
 	return token
 }
 
-func TestATokenIsOneWordAndReadsBack(t *testing.T) {
+func TestTokenIsOneWordAndRoundTrips(t *testing.T) {
 	token := newToken(t)
 	text := token.Text()
 	if strings.Trim(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-") != "" {

@@ -15,24 +15,24 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// kept is an auditor that keeps what it is told, as lines.
-type kept struct {
+// auditRecorder is an auditor that keeps what it is told, as lines.
+type auditRecorder struct {
 	mu    sync.Mutex
 	lines []string
 	more  chan struct{}
 	full  error // nothing more can be written
 }
 
-func newKept() *kept { return &kept{more: make(chan struct{}, 100)} }
+func newAuditRecorder() *auditRecorder { return &auditRecorder{more: make(chan struct{}, 100)} }
 
-func (k *kept) add(line string) {
+func (k *auditRecorder) add(line string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.lines = append(k.lines, line)
 	k.more <- struct{}{}
 }
 
-func (k *kept) auditor() *rpc.Auditor {
+func (k *auditRecorder) auditor() *rpc.Auditor {
 	return &rpc.Auditor{
 		Begin: func(_ context.Context, c rpc.Call) (func(rpc.Outcome), error) {
 			if k.full != nil {
@@ -48,8 +48,8 @@ func (k *kept) auditor() *rpc.Auditor {
 	}
 }
 
-// audited makes the tests' own methods audited ones.
-func audited(t *testing.T) {
+// auditTestMethods makes the tests' own methods audited ones.
+func auditTestMethods(t *testing.T) {
 	t.Helper()
 	for _, m := range []string{echo, flow} {
 		rpc.Rules[m] = rpc.Rule{Audited: true}
@@ -60,7 +60,7 @@ func audited(t *testing.T) {
 	})
 }
 
-func auditing(t *testing.T, f *fleet, h handlers, k *kept) string {
+func serveWithAudit(t *testing.T, f *fleet, h handlers, k *auditRecorder) string {
 	t.Helper()
 	s, err := rpc.Listen(t.Context(), rpc.ServerConfig{
 		Address: "127.0.0.1:0", Credentials: f.creds(pki.RoleAgent, "pve1"), Allow: everyone, Log: quiet, Audit: k.auditor(),
@@ -78,11 +78,11 @@ func auditing(t *testing.T, f *fleet, h handlers, k *kept) string {
 	return s.Addr().String()
 }
 
-func TestACallIsAuditedFromItsBeginningToItsEnd(t *testing.T) {
-	audited(t)
+func TestCallIsAuditedFromStartToEnd(t *testing.T) {
+	auditTestMethods(t)
 	f := newFleet(t, "home")
-	k := newKept()
-	addr := auditing(t, f, handlers{
+	k := newAuditRecorder()
+	addr := serveWithAudit(t, f, handlers{
 		unary: func(ctx context.Context, _, in string) (string, error) {
 			switch in {
 			case "no":
@@ -106,7 +106,7 @@ func TestACallIsAuditedFromItsBeginningToItsEnd(t *testing.T) {
 	if _, err := call(t, conn, look, "a look is not audited"); err != nil {
 		t.Error(err)
 	}
-	s, err := open(t.Context(), conn, "flow")
+	s, err := openFlow(t.Context(), conn, "flow")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,12 +125,12 @@ func TestACallIsAuditedFromItsBeginningToItsEnd(t *testing.T) {
 }
 
 func TestCallFailsIfItCannotBeAudited(t *testing.T) {
-	audited(t)
+	auditTestMethods(t)
 	f := newFleet(t, "home")
-	k := newKept()
+	k := newAuditRecorder()
 	k.full = errdefs.Errorf(errdefs.ErrUnavailable, "the store is away")
 	done := false
-	addr := auditing(t, f, handlers{
+	addr := serveWithAudit(t, f, handlers{
 		unary:  func(context.Context, string, string) (string, error) { done = true; return "", nil },
 		stream: func(context.Context, func(string) error) error { done = true; return nil },
 	}, k)
@@ -140,7 +140,7 @@ func TestCallFailsIfItCannotBeAudited(t *testing.T) {
 		t.Errorf("call = %v, want ErrUnavailable", err)
 	}
 
-	s, err := open(t.Context(), conn, "x")
+	s, err := openFlow(t.Context(), conn, "x")
 	if err == nil {
 		_, err = receive(s)
 	}
@@ -151,22 +151,22 @@ func TestCallFailsIfItCannotBeAudited(t *testing.T) {
 }
 
 func TestDeniedCallsAreAuditedOnceAMinute(t *testing.T) {
-	audited(t)
+	auditTestMethods(t)
 	f := newFleet(t, "home")
-	k := newKept()
-	addr := auditing(t, f, echoing(), k)
+	k := newAuditRecorder()
+	addr := serveWithAudit(t, f, echoHandlers(), k)
 	conn := dial(t, rpc.Target{Address: addr, Credentials: f.creds(pki.RoleViewer, "v")})
 
 	for range 20 {
 		_, err := call(t, conn, echo, "x")
-		denied(t, err, "viewer@v may not call Echo:")
+		wantDenied(t, err, "viewer@v may not call Echo:")
 	}
 	<-k.more
 
 	// One of somebody else is told at once; it comes after all of the first.
 	other := dial(t, rpc.Target{Address: addr, Credentials: f.creds(pki.RoleAgent, "pve2")})
 	_, err := call(t, other, echo, "x")
-	denied(t, err, "")
+	wantDenied(t, err, "")
 	<-k.more
 
 	if want := []string{"denied viewer@v 1", "denied agent@pve2 1"}; !slices.Equal(k.lines, want) {

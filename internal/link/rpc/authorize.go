@@ -52,9 +52,9 @@ func (a Allow) check(method string, id pki.Identity) error {
 // /homelab.controller.v1.ControllerService/Apply.
 func shortName(method string) string { return path.Base(method) }
 
-// unknown lists the methods in the table that no service has. A misspelled name would otherwise
+// unknownMethods lists the methods in the table that no service has. A misspelled name would otherwise
 // deny calls silently.
-func (a Allow) unknown(services map[string]grpc.ServiceInfo) []string {
+func (a Allow) unknownMethods(services map[string]grpc.ServiceInfo) []string {
 	have := make(map[string]bool)
 	for name, s := range services {
 		for _, m := range s.Methods {

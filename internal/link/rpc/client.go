@@ -40,7 +40,7 @@ func (c *client) peerName() string {
 	return c.target.Role + " " + c.target.Name + " at " + c.target.Address
 }
 
-func (c *client) unary(
+func (c *client) interceptUnary(
 	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption,
 ) error {
 	if method == grpc_health_v1.Health_Check_FullMethodName {
@@ -72,7 +72,7 @@ func (c *client) unary(
 	return err
 }
 
-func (c *client) stream(
+func (c *client) interceptStream(
 	ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, next grpc.Streamer, opts ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
 	start := time.Now()

@@ -24,7 +24,7 @@ var kinds = []errdefs.Kind{
 func TestKindAndTextSurviveTheWire(t *testing.T) {
 	f := newFleet(t, "home")
 	var fail error
-	h := echoing()
+	h := echoHandlers()
 	h.unary = func(context.Context, string, string) (string, error) { return "", fail }
 	addr := serve(t, f.creds(pki.RoleAgent, "pve1"), h, quiet)
 	conn := dial(t, rpc.Target{Address: addr, Credentials: f.creds(pki.RoleAdmin, "me")})

@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-func TestTheCallerOfAnHTTPSRequest(t *testing.T) {
+func TestCallerOfHTTPSRequest(t *testing.T) {
 	f := newFleet(t, "home")
 	server := f.creds(pki.RoleAgent, "pve1")
 	f.issue(pki.RoleViewer, "prometheus", time.Now())
@@ -24,12 +24,12 @@ func TestTheCallerOfAnHTTPSRequest(t *testing.T) {
 	}
 
 	_, err = server.CallerOf(nil)
-	denied(t, err, "no certificate")
+	wantDenied(t, err, "no certificate")
 	_, err = server.CallerOf(&tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}})
-	denied(t, err, "no certificate")
+	wantDenied(t, err, "no certificate")
 
 	// A connection can last longer than the certificate that began it.
 	server.Now = func() time.Time { return leaf.NotAfter.Add(time.Second) }
 	_, err = server.CallerOf(state)
-	denied(t, err, "viewer@prometheus has expired")
+	wantDenied(t, err, "viewer@prometheus has expired")
 }

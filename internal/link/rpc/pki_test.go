@@ -20,8 +20,8 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// issuing makes an issuing CA of the fleet's root.
-func (f *fleet) issuing(name string) *pki.CA {
+// newIssuingCA makes an issuing CA of the fleet's root.
+func (f *fleet) newIssuingCA(name string) *pki.CA {
 	f.t.Helper()
 	ca, err := f.ca.NewIssuing(name, time.Hour, time.Now())
 	if err != nil {
@@ -30,8 +30,8 @@ func (f *fleet) issuing(name string) *pki.CA {
 	return ca
 }
 
-// by gives credentials that a CA issued.
-func (f *fleet) by(ca *pki.CA, role, name string) *rpc.Credentials {
+// credsIssuedBy gives credentials that a CA issued.
+func (f *fleet) credsIssuedBy(ca *pki.CA, role, name string) *rpc.Credentials {
 	f.t.Helper()
 	pair, err := ca.Issue(pki.Identity{Role: role, Name: name}, time.Hour, time.Now())
 	if err != nil {
@@ -45,12 +45,12 @@ func (f *fleet) by(ca *pki.CA, role, name string) *rpc.Credentials {
 
 func TestCertificatesOfAllControllersAreOfOneFleet(t *testing.T) {
 	f := newFleet(t, "home")
-	one := f.issuing("c1")
-	two := f.issuing("c2")
-	addr := serve(t, f.by(one, pki.RoleAgent, "pve1"), echoing(), quiet)
+	one := f.newIssuingCA("c1")
+	two := f.newIssuingCA("c2")
+	addr := serve(t, f.credsIssuedBy(one, pki.RoleAgent, "pve1"), echoHandlers(), quiet)
 
 	for _, creds := range []*rpc.Credentials{
-		f.by(two, pki.RoleController, "c2"),
+		f.credsIssuedBy(two, pki.RoleController, "c2"),
 		f.creds(pki.RoleAdmin, "me"), // of the root itself, as before there were two levels
 	} {
 		if got, err := call(t, dial(t, rpc.Target{Address: addr, Name: "pve1", Credentials: creds}), echo, "hello"); got != "hello" || err != nil {
@@ -59,17 +59,17 @@ func TestCertificatesOfAllControllersAreOfOneFleet(t *testing.T) {
 	}
 }
 
-func TestAnotherRootsIssuingCAIsNotBelieved(t *testing.T) {
+func TestIssuingCAOfAnotherRootIsNotTrusted(t *testing.T) {
 	f := newFleet(t, "home")
 	other := newFleet(t, "home")
-	addr := serve(t, f.by(f.issuing("c1"), pki.RoleAgent, "pve1"), echoing(), quiet)
-	other.by(other.issuing("c1"), pki.RoleAdmin, "me")
+	addr := serve(t, f.credsIssuedBy(f.newIssuingCA("c1"), pki.RoleAgent, "pve1"), echoHandlers(), quiet)
+	other.credsIssuedBy(other.newIssuingCA("c1"), pki.RoleAdmin, "me")
 	creds, err := rpc.LoadTLS(f.path("ca.pem"), other.path("admin-me.pem"), other.path("admin-me-key.pem"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echo, "")
-	denied(t, err, "refuses the certificate", "unknown certificate authority")
+	wantDenied(t, err, "refuses the certificate", "unknown certificate authority")
 }
 
 func TestBundleContainsTheOldRootAndTheNew(t *testing.T) {
@@ -81,16 +81,16 @@ func TestBundleContainsTheOldRootAndTheNew(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	addr := serve(t, f.by(f.issuing("c1"), pki.RoleAgent, "pve1"), echoing(), quiet)
-	conn := dial(t, rpc.Target{Address: addr, Credentials: next.by(next.issuing("c1"), pki.RoleAdmin, "me")})
+	addr := serve(t, f.credsIssuedBy(f.newIssuingCA("c1"), pki.RoleAgent, "pve1"), echoHandlers(), quiet)
+	conn := dial(t, rpc.Target{Address: addr, Credentials: next.credsIssuedBy(next.newIssuingCA("c1"), pki.RoleAdmin, "me")})
 	if _, err := call(t, conn, echo, ""); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestAnIssuingCASignsNoFurtherCA(t *testing.T) {
+func TestIssuingCASignsNoFurtherCA(t *testing.T) {
 	f := newFleet(t, "home")
-	one := f.issuing("c1")
+	one := f.newIssuingCA("c1")
 	if _, err := one.NewIssuing("c2", time.Hour, time.Now()); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("NewIssuing by an issuing CA = %v, want ErrRefused", err)
 	}
@@ -158,22 +158,22 @@ func readPair(t *testing.T, certFile, keyFile string) (*x509.Certificate, any) {
 	return cert, key
 }
 
-func admin(fleet string) *url.URL {
+func adminURI(fleet string) *url.URL {
 	return pki.Identity{Fleet: fleet, Role: pki.RoleAdmin, Name: "me"}.URI()
 }
 
 // What X.509 lets pass and a fleet must not.
 func TestValidChainsThatBreakFleetRulesAreRefused(t *testing.T) {
 	f := newFleet(t, "home")
-	addr := serve(t, f.by(f.issuing("c1"), pki.RoleAgent, "pve1"), echoing(), quiet)
+	addr := serve(t, f.credsIssuedBy(f.newIssuingCA("c1"), pki.RoleAgent, "pve1"), echoHandlers(), quiet)
 	client := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	leaf := func() *x509.Certificate {
-		return &x509.Certificate{URIs: []*url.URL{admin("home")}, ExtKeyUsage: client, DNSNames: []string{"admin.homelab.internal"}}
+		return &x509.Certificate{URIs: []*url.URL{adminURI("home")}, ExtKeyUsage: client, DNSNames: []string{"admin.homelab.internal"}}
 	}
 
 	t.Run("an issuing CA of another fleet", func(t *testing.T) {
 		f.forge(f.ca, &x509.Certificate{
-			Subject: pkix.Name{CommonName: "x", Organization: []string{"other"}}, URIs: []*url.URL{admin("home")},
+			Subject: pkix.Name{CommonName: "x", Organization: []string{"other"}}, URIs: []*url.URL{adminURI("home")},
 			IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 		}, pki.RoleAdmin, "other-ca")
 		ca, err := pki.LoadCA(f.path("admin-other-ca.pem"), f.path("admin-other-ca-key.pem"), nil)
@@ -181,7 +181,7 @@ func TestValidChainsThatBreakFleetRulesAreRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = call(t, dial(t, rpc.Target{Address: addr, Credentials: f.forge(ca, leaf(), pki.RoleAdmin, "me")}), echo, "")
-		denied(t, err, "refuses the certificate")
+		wantDenied(t, err, "refuses the certificate")
 	})
 
 	t.Run("a CA that poses as somebody", func(t *testing.T) {
@@ -190,7 +190,7 @@ func TestValidChainsThatBreakFleetRulesAreRefused(t *testing.T) {
 		template.BasicConstraintsValid = true
 		template.MaxPathLenZero = true
 		_, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: f.forge(f.ca, template, pki.RoleAdmin, "me")}), echo, "")
-		denied(t, err, "refuses the certificate")
+		wantDenied(t, err, "refuses the certificate")
 	})
 }
 
@@ -229,10 +229,10 @@ func TestTheRootsKeyMayHaveAPassphrase(t *testing.T) {
 }
 
 // A root as they were made before there were issuing CAs.
-func TestAnOldRootGoesOnWithOneLevel(t *testing.T) {
+func TestOldRootKeepsWorkingWithOneLevel(t *testing.T) {
 	f := newFleet(t, "home")
 	f.forge(f.ca, &x509.Certificate{
-		Subject: pkix.Name{CommonName: "old", Organization: []string{"home"}}, URIs: []*url.URL{admin("home")},
+		Subject: pkix.Name{CommonName: "old", Organization: []string{"home"}}, URIs: []*url.URL{adminURI("home")},
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 	}, pki.RoleAdmin, "old")
 	ca, err := pki.LoadCA(f.path("admin-old.pem"), f.path("admin-old-key.pem"), nil)

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-func TestARefusedCallerIsLoggedOnceForEachReason(t *testing.T) {
+func TestRefusedCallerIsLoggedOncePerReason(t *testing.T) {
 	var log bytes.Buffer
 	c := &Credentials{Log: slog.New(slog.NewTextHandler(&log, nil))}
 	for port := range 50 {

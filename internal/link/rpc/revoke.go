@@ -111,7 +111,7 @@ func (c *Credentials) SetRevocations(data []byte) (changed bool, err error) {
 
 	for _, p := range cut {
 		why := list.ChainError(p.chain)
-		c.log().Warn("connection cut", "address", p.raw.RemoteAddr().String(), "error", why)
+		c.logger().Warn("connection cut", "address", p.raw.RemoteAddr().String(), "error", why)
 		if p.onClose != nil {
 			p.onClose(why)
 		}
@@ -132,9 +132,9 @@ func (c *Credentials) checkRevoked(chain []*x509.Certificate) error {
 	return c.Revocations().ChainError(chain)
 }
 
-// track registers a connection, so that a later revocation can close it. It also checks the current
+// trackConn registers a connection, so that a later revocation can close it. It also checks the current
 // list, which may have changed during the handshake.
-func (c *Credentials) track(conn, raw net.Conn, info credentials.AuthInfo, cut func(error)) (net.Conn, error) {
+func (c *Credentials) trackConn(conn, raw net.Conn, info credentials.AuthInfo, cut func(error)) (net.Conn, error) {
 	r := &c.revocation
 	chain := verifiedChain(info)
 	p := &peerConn{Conn: conn, raw: raw, chain: chain, presented: presentedCerts(info), of: r, onClose: cut}

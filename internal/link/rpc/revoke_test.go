@@ -26,8 +26,8 @@ func (f *fleet) serialOf(role, name string) string {
 // revokedAt is one time for all lists, so that two with the same serials are equal.
 var revokedAt = time.Now().Truncate(time.Second)
 
-// list signs a list of revoked certificates.
-func list(t *testing.T, ca *pki.CA, number int64, serials ...string) []byte {
+// signRevocations signs a list of revoked certificates.
+func signRevocations(t *testing.T, ca *pki.CA, number int64, serials ...string) []byte {
 	t.Helper()
 	revoked := make(map[string]time.Time)
 	for _, s := range serials {
@@ -47,9 +47,9 @@ func revoke(t *testing.T, c *rpc.Credentials, data []byte) {
 	}
 }
 
-// flowing is a server whose streams go on until their caller is gone.
-func flowing(ended chan<- struct{}) handlers {
-	h := echoing()
+// streamingHandlers is a server whose streams go on until their caller is gone.
+func streamingHandlers(ended chan<- struct{}) handlers {
+	h := echoHandlers()
 	h.stream = func(ctx context.Context, send func(string) error) error {
 		if err := send("first"); err != nil {
 			return err
@@ -61,16 +61,16 @@ func flowing(ended chan<- struct{}) handlers {
 	return h
 }
 
-func TestAServerCutsOffACallerThatIsRevoked(t *testing.T) {
+func TestServerDisconnectsRevokedCaller(t *testing.T) {
 	f := newFleet(t, "home")
-	ca := f.issuing("c1")
-	server := f.by(ca, pki.RoleAgent, "pve1")
+	ca := f.newIssuingCA("c1")
+	server := f.credsIssuedBy(ca, pki.RoleAgent, "pve1")
 	ended := make(chan struct{}, 1)
-	addr := serve(t, server, flowing(ended), quiet)
-	conn := dial(t, rpc.Target{Address: addr, Credentials: f.by(ca, pki.RoleController, "bad")})
-	other := dial(t, rpc.Target{Address: addr, Credentials: f.by(ca, pki.RoleController, "good")})
+	addr := serve(t, server, streamingHandlers(ended), quiet)
+	conn := dial(t, rpc.Target{Address: addr, Credentials: f.credsIssuedBy(ca, pki.RoleController, "bad")})
+	other := dial(t, rpc.Target{Address: addr, Credentials: f.credsIssuedBy(ca, pki.RoleController, "good")})
 
-	s, err := open(t.Context(), conn, "")
+	s, err := openFlow(t.Context(), conn, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +81,7 @@ func TestAServerCutsOffACallerThatIsRevoked(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	revoke(t, server, list(t, f.issuing("c2"), 1, f.serialOf(pki.RoleController, "bad"))) // any CA of the fleet signs
+	revoke(t, server, signRevocations(t, f.newIssuingCA("c2"), 1, f.serialOf(pki.RoleController, "bad"))) // any CA of the fleet signs
 	<-ended
 	if _, err := receive(s); err == nil {
 		t.Error("the stream goes on")
@@ -94,41 +94,41 @@ func TestAServerCutsOffACallerThatIsRevoked(t *testing.T) {
 		}
 		_, err = call(t, conn, echo, "")
 	}
-	denied(t, err, "refuses the certificate")
+	wantDenied(t, err, "refuses the certificate")
 
 	if _, err := call(t, other, echo, ""); err != nil {
 		t.Errorf("others are cut off too: %v", err)
 	}
 }
 
-func TestAClientSpeaksToNoServerThatIsRevoked(t *testing.T) {
+func TestClientRejectsRevokedServer(t *testing.T) {
 	f := newFleet(t, "home")
-	ca := f.issuing("c1")
-	addr := serve(t, f.by(ca, pki.RoleAgent, "pve1"), flowing(make(chan struct{}, 1)), quiet)
-	client := f.by(ca, pki.RoleController, "c1")
+	ca := f.newIssuingCA("c1")
+	addr := serve(t, f.credsIssuedBy(ca, pki.RoleAgent, "pve1"), streamingHandlers(make(chan struct{}, 1)), quiet)
+	client := f.credsIssuedBy(ca, pki.RoleController, "c1")
 	conn := dial(t, rpc.Target{Address: addr, Credentials: client})
-	s, err := open(t.Context(), conn, "")
+	s, err := openFlow(t.Context(), conn, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := receive(s); err != nil {
 		t.Fatal(err)
 	}
-	revoke(t, client, list(t, ca, 1, f.serialOf(pki.RoleAgent, "pve1")))
+	revoke(t, client, signRevocations(t, ca, 1, f.serialOf(pki.RoleAgent, "pve1")))
 	if _, err := receive(s); !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("the stream: %v", err)
 	}
 	_, err = call(t, conn, echo, "")
-	denied(t, err, "certificate of agent@pve1 (", "was revoked", "hlctl token create pve1 --replace")
+	wantDenied(t, err, "certificate of agent@pve1 (", "was revoked", "hlctl token create pve1 --replace")
 }
 
 func TestRevokingAnIssuingCARevokesItsCertificates(t *testing.T) {
 	f := newFleet(t, "home")
-	lost := f.issuing("c1")
-	kept := f.issuing("c2")
-	server := f.by(kept, pki.RoleAgent, "pve1")
-	addr := serve(t, server, echoing(), quiet)
-	conn := dial(t, rpc.Target{Address: addr, Credentials: f.by(lost, pki.RoleController, "c1")})
+	lost := f.newIssuingCA("c1")
+	kept := f.newIssuingCA("c2")
+	server := f.credsIssuedBy(kept, pki.RoleAgent, "pve1")
+	addr := serve(t, server, echoHandlers(), quiet)
+	conn := dial(t, rpc.Target{Address: addr, Credentials: f.credsIssuedBy(lost, pki.RoleController, "c1")})
 	if _, err := call(t, conn, echo, ""); err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +137,7 @@ func TestRevokingAnIssuingCARevokesItsCertificates(t *testing.T) {
 		t.Fatal(err)
 	}
 	cert, _ := readPair(t, f.path("lost.pem"), f.path("lost-key.pem"))
-	revoke(t, server, list(t, kept, 1, pki.Serial(cert)))
+	revoke(t, server, signRevocations(t, kept, 1, pki.Serial(cert)))
 
 	_, err := call(t, conn, echo, "")
 	for range 20 { // the first may still be on the connection that was cut
@@ -146,10 +146,10 @@ func TestRevokingAnIssuingCARevokesItsCertificates(t *testing.T) {
 		}
 		_, err = call(t, conn, echo, "")
 	}
-	denied(t, err, "refuses the certificate")
+	wantDenied(t, err, "refuses the certificate")
 
 	// Nor does a list that the lost one signs count from now on.
-	if _, err := server.SetRevocations(list(t, lost, 9)); !errors.Is(err, errdefs.ErrDenied) {
+	if _, err := server.SetRevocations(signRevocations(t, lost, 9)); !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("a list of the lost CA: %v", err)
 	}
 }
@@ -157,15 +157,15 @@ func TestRevokingAnIssuingCARevokesItsCertificates(t *testing.T) {
 func TestSetRevocationsAcceptsOnlyNewerListsOfTheFleet(t *testing.T) {
 	f := newFleet(t, "home")
 	other := newFleet(t, "home")
-	ca := f.issuing("c1")
-	creds := f.by(ca, pki.RoleAgent, "pve1")
+	ca := f.newIssuingCA("c1")
+	creds := f.credsIssuedBy(ca, pki.RoleAgent, "pve1")
 	if err := creds.LoadRevocations(f.path("revocations.pem")); err != nil {
 		t.Fatal(err)
 	}
 
-	seven := list(t, ca, 7, "abc", "def")
+	seven := signRevocations(t, ca, 7, "abc", "def")
 	revoke(t, creds, seven)
-	if changed, err := creds.SetRevocations(list(t, f.issuing("c2"), 7, "def", "abc")); changed || err != nil {
+	if changed, err := creds.SetRevocations(signRevocations(t, f.newIssuingCA("c2"), 7, "def", "abc")); changed || err != nil {
 		t.Errorf("SetRevocations with the same list = %t, %v, want no change and no error", changed, err)
 	}
 
@@ -174,7 +174,7 @@ func TestSetRevocationsAcceptsOnlyNewerListsOfTheFleet(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Signed with our CA's name by somebody who has not its key.
-	swapped := list(t, other.issuing("c1"), 9)
+	swapped := signRevocations(t, other.newIssuingCA("c1"), 9)
 	block, _ := pem.Decode(swapped)
 	swapped = append(pem.EncodeToMemory(block), ca.Cert()...)
 
@@ -183,10 +183,10 @@ func TestSetRevocationsAcceptsOnlyNewerListsOfTheFleet(t *testing.T) {
 		data []byte
 		kind errdefs.Kind
 	}{
-		{"an older one", list(t, ca, 6, "abc", "def", "123"), errdefs.ErrRefused},
-		{"another of the same number", list(t, ca, 7, "abc"), errdefs.ErrRefused},
-		{"of another root", list(t, other.issuing("c1"), 8), errdefs.ErrDenied},
-		{"of another fleet", list(t, foreign, 8), errdefs.ErrDenied},
+		{"an older one", signRevocations(t, ca, 6, "abc", "def", "123"), errdefs.ErrRefused},
+		{"another of the same number", signRevocations(t, ca, 7, "abc"), errdefs.ErrRefused},
+		{"of another root", signRevocations(t, other.newIssuingCA("c1"), 8), errdefs.ErrDenied},
+		{"of another fleet", signRevocations(t, foreign, 8), errdefs.ErrDenied},
 		{"of somebody without the key", swapped, errdefs.ErrDenied},
 		{"nothing", nil, errdefs.ErrInvalid},
 		{"half of it", seven[:len(seven)/2], errdefs.ErrInvalid},
@@ -218,22 +218,22 @@ func TestSetRevocationsAcceptsOnlyNewerListsOfTheFleet(t *testing.T) {
 	}
 }
 
-func TestTheListIsInForceBeforeTheFirstCallAfterAStart(t *testing.T) {
+func TestRevocationListAppliesBeforeFirstCall(t *testing.T) {
 	f := newFleet(t, "home")
-	ca := f.issuing("c1")
-	creds := f.by(ca, pki.RoleAgent, "pve1")
+	ca := f.newIssuingCA("c1")
+	creds := f.credsIssuedBy(ca, pki.RoleAgent, "pve1")
 	if err := creds.LoadRevocations(f.path("revocations.pem")); err != nil {
 		t.Fatal(err)
 	}
-	bad := f.by(ca, pki.RoleAdmin, "bad")
-	revoke(t, creds, list(t, ca, 1, f.serialOf(pki.RoleAdmin, "bad")))
+	bad := f.credsIssuedBy(ca, pki.RoleAdmin, "bad")
+	revoke(t, creds, signRevocations(t, ca, 1, f.serialOf(pki.RoleAdmin, "bad")))
 
 	again := f.load(pki.RoleAgent, "pve1")
 	if err := again.LoadRevocations(f.path("revocations.pem")); err != nil {
 		t.Fatal(err)
 	}
-	_, err := call(t, dial(t, rpc.Target{Address: serve(t, again, echoing(), quiet), Credentials: bad}), echo, "")
-	denied(t, err, "refuses the certificate")
+	_, err := call(t, dial(t, rpc.Target{Address: serve(t, again, echoHandlers(), quiet), Credentials: bad}), echo, "")
+	wantDenied(t, err, "refuses the certificate")
 
 	// A list that cannot be read is not taken for an empty one.
 	if err := os.WriteFile(f.path("revocations.pem"), []byte("half"), 0o600); err != nil {
@@ -247,7 +247,7 @@ func TestTheListIsInForceBeforeTheFirstCallAfterAStart(t *testing.T) {
 func TestRootsChangeOnlyWithOneOverlapping(t *testing.T) {
 	f := newFleet(t, "home")
 	next := newFleet(t, "home")
-	creds := f.by(f.issuing("c1"), pki.RoleAgent, "pve1")
+	creds := f.credsIssuedBy(f.newIssuingCA("c1"), pki.RoleAgent, "pve1")
 	both := append(f.ca.Cert(), next.ca.Cert()...)
 	foreign, err := pki.NewCA("away", time.Hour, time.Now())
 	if err != nil {
@@ -263,7 +263,7 @@ func TestRootsChangeOnlyWithOneOverlapping(t *testing.T) {
 		{name: "the same", data: f.ca.Cert(), changed: false, kind: ""},
 		{name: "only the new one", data: next.ca.Cert(), changed: false, kind: errdefs.ErrRefused},
 		{name: "one of another fleet", data: append(f.ca.Cert(), foreign.Cert()...), changed: false, kind: errdefs.ErrInvalid},
-		{name: "an issuing CA", data: append(f.ca.Cert(), f.issuing("c1").Cert()...), changed: false, kind: errdefs.ErrInvalid},
+		{name: "an issuing CA", data: append(f.ca.Cert(), f.newIssuingCA("c1").Cert()...), changed: false, kind: errdefs.ErrInvalid},
 		{name: "nothing", data: nil, changed: false, kind: errdefs.ErrInvalid},
 		{name: "both", data: both, changed: true, kind: ""},
 		{name: "ours is of the old one still", data: next.ca.Cert(), changed: false, kind: errdefs.ErrRefused},

@@ -49,7 +49,7 @@ func TestEveryMethodOfTheFleetHasARule(t *testing.T) {
 	}
 }
 
-func TestAViewerGetsNoSecretAndNothingOutOfAGuest(t *testing.T) {
+func TestViewerGetsNoSecretsOrGuestOutput(t *testing.T) {
 	for _, m := range fleetMethods() {
 		name := m[strings.LastIndexByte(m, '/')+1:]
 		for _, word := range []string{"Kubeconfig", "Exec", "Token", "Credential", "Log", "Secret", "Enrol", "Renew", "Audit"} {

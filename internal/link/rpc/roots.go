@@ -177,7 +177,7 @@ func (c *Credentials) closeUntrusted(roots *x509.CertPool) {
 	c.revocation.mu.Unlock()
 
 	for _, p := range cut {
-		c.log().Info("connection cut", "address", p.raw.RemoteAddr().String(), "error", "its root is not trusted any more")
+		c.logger().Info("connection cut", "address", p.raw.RemoteAddr().String(), "error", "its root is not trusted any more")
 		_ = p.raw.Close()
 	}
 }

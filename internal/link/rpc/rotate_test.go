@@ -23,8 +23,8 @@ import (
 
 const days = 24 * time.Hour
 
-// member returns the credentials of a process that has its own files.
-func member(t interface{ Fatal(...any) }, dir string, cert, key, bundle []byte) *rpc.Credentials {
+// newPeerCredentials returns the credentials of a process that has its own files.
+func newPeerCredentials(t interface{ Fatal(...any) }, dir string, cert, key, bundle []byte) *rpc.Credentials {
 	file := func(name string) string { return filepath.Join(dir, name) }
 	for name, data := range map[string][]byte{"ca.pem": bundle, "cert.pem": cert, "key.pem": key} {
 		if err := os.WriteFile(file(name), data, 0o600); err != nil {
@@ -39,8 +39,8 @@ func member(t interface{ Fatal(...any) }, dir string, cert, key, bundle []byte) 
 	return c
 }
 
-// recertified is an issuing CA with a certificate of another root too.
-func recertified(t interface{ Fatal(...any) }, ca, root *pki.CA, now time.Time) *pki.CA {
+// crossSignedCA is an issuing CA with a certificate of another root too.
+func crossSignedCA(t interface{ Fatal(...any) }, ca, root *pki.CA, now time.Time) *pki.CA {
 	cert, err := root.CrossSign(ca.Certificate(), 3650*days, now)
 	if err == nil {
 		ca, err = ca.WithCertificate(cert)
@@ -60,7 +60,7 @@ func TestTrustBetweenTheStagesOfARootRotation(t *testing.T) {
 	}
 	old := f.ca.Certificate()
 	new := next.Certificate()
-	issuing := recertified(t, f.issuing("c1"), next, now)
+	issuing := crossSignedCA(t, f.newIssuingCA("c1"), next, now)
 
 	stages := []struct {
 		name         string
@@ -76,11 +76,11 @@ func TestTrustBetweenTheStagesOfARootRotation(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return member(t, t.TempDir(), pair.Cert, pair.Key, pki.EncodeBundle(int64(i), stages[i].trusts))
+		return newPeerCredentials(t, t.TempDir(), pair.Cert, pair.Key, pki.EncodeBundle(int64(i), stages[i].trusts))
 	}
 
 	for i, server := range stages {
-		addr := serve(t, of(i, pki.RoleAgent), echoing(), quiet)
+		addr := serve(t, of(i, pki.RoleAgent), echoHandlers(), quiet)
 		for j, client := range stages {
 			// Who has not renewed and who has dropped the old root do not meet on this port.
 			want := max(i, j) < 3 || min(i, j) >= 2
@@ -110,7 +110,7 @@ func TestSetRootsAcceptsOnlyNewerCompatibleBundles(t *testing.T) {
 	}
 	old := f.ca.Certificate()
 	new := next.Certificate()
-	issuing := recertified(t, f.issuing("c1"), next, now)
+	issuing := crossSignedCA(t, f.newIssuingCA("c1"), next, now)
 	both := func(n int64) []byte { return pki.EncodeBundle(n, []*x509.Certificate{old, new}) }
 	only := func(n int64, root *x509.Certificate) []byte { return pki.EncodeBundle(n, []*x509.Certificate{root}) }
 	id := pki.Identity{Role: pki.RoleAgent, Name: "pve1"}
@@ -147,7 +147,7 @@ func TestSetRootsAcceptsOnlyNewerCompatibleBundles(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			creds := member(t, t.TempDir(), pair.Cert, pair.Key, c.have)
+			creds := newPeerCredentials(t, t.TempDir(), pair.Cert, pair.Key, c.have)
 			changed, err := creds.SetRoots(c.new)
 			if errdefs.KindOf(err) != c.kind {
 				t.Errorf("SetRoots = %v, want the kind %q", err, c.kind)
@@ -163,7 +163,7 @@ func TestSetRootsAcceptsOnlyNewerCompatibleBundles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	creds := member(t, t.TempDir(), pair.Cert, pair.Key, f.ca.Cert())
+	creds := newPeerCredentials(t, t.TempDir(), pair.Cert, pair.Key, f.ca.Cert())
 	if _, err := creds.SetCertificateAndRoots(pair.Cert, only(2, new)); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("its own certificate: %v", err)
 	}
@@ -189,13 +189,13 @@ func TestRenewalRepeatsUntilItChainsToAllRoots(t *testing.T) {
 	}
 	old := []*x509.Certificate{f.ca.Certificate()}
 	both := append(old, next.Certificate())
-	issuing := recertified(t, f.issuing("c1"), next, now)
+	issuing := crossSignedCA(t, f.newIssuingCA("c1"), next, now)
 	id := pki.Identity{Role: pki.RoleAgent, Name: "pve1"}
 	pair, err := issuing.ChainingTo(old).Issue(id, 90*days, now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	creds := member(t, t.TempDir(), pair.Cert, pair.Key, pki.EncodeBundle(1, both))
+	creds := newPeerCredentials(t, t.TempDir(), pair.Cert, pair.Key, pki.EncodeBundle(1, both))
 
 	known := [][]*x509.Certificate{old, old, both} // to whom it asks, one time after the other
 	var waits []time.Duration
@@ -223,15 +223,15 @@ func TestRenewalRepeatsUntilItChainsToAllRoots(t *testing.T) {
 	}
 }
 
-func TestAnIssuingCATakesOnlyCertificatesOfItsOwn(t *testing.T) {
+func TestIssuingCAAcceptsOnlyItsOwnCertificates(t *testing.T) {
 	now := time.Now()
 	f := newFleet(t, "home")
 	next, err := pki.NextCA(f.ca.Certificate(), 3650*days, now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ca := f.issuing("c1")
-	other := f.issuing("c1")
+	ca := f.newIssuingCA("c1")
+	other := f.newIssuingCA("c1")
 
 	for name, bad := range map[string]*pki.CA{"of another key": other, "a root": next} {
 		if _, err := ca.WithCertificate(bad.Certificate()); !errors.Is(err, errdefs.ErrRefused) {
@@ -245,7 +245,7 @@ func TestAnIssuingCATakesOnlyCertificatesOfItsOwn(t *testing.T) {
 		t.Errorf("a root signed: %v", err)
 	}
 
-	both := recertified(t, ca, next, now)
+	both := crossSignedCA(t, ca, next, now)
 	if pki.Serial(both.Certificates()[1]) != pki.Serial(ca.Certificate()) {
 		t.Error("who revokes one does not revoke the other")
 	}
@@ -277,7 +277,7 @@ func TestAnIssuingCATakesOnlyCertificatesOfItsOwn(t *testing.T) {
 	}
 }
 
-func TestARootVouchesForTheNextAndTheFleetsKeyForBoth(t *testing.T) {
+func TestRootEndorsesNextRootAndFleetKeyEndorsesBoth(t *testing.T) {
 	f := newFleet(t, "home")
 	next, err := pki.NextCA(f.ca.Certificate(), time.Hour, time.Now())
 	if err != nil {
@@ -355,7 +355,7 @@ func TestAHostThatWasOffComesBackWhateverHappenedMeanwhile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		host := member(t, dir(), pair.Cert, pair.Key, root.Cert())
+		host := newPeerCredentials(t, dir(), pair.Cert, pair.Key, root.Cert())
 
 		number := int64(0)
 		for range rapid.IntRange(1, 4).Draw(t, "rotations") {
@@ -365,7 +365,7 @@ func TestAHostThatWasOffComesBackWhateverHappenedMeanwhile(t *testing.T) {
 				t.Fatal(err)
 			}
 			for i := range issuing {
-				issuing[i] = recertified(t, issuing[i], next, now)
+				issuing[i] = crossSignedCA(t, issuing[i], next, now)
 			}
 			former = append(former, root)
 			root = next
@@ -380,7 +380,7 @@ func TestAHostThatWasOffComesBackWhateverHappenedMeanwhile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		controller := member(t, dir(), pair.Cert, pair.Key, bundle)
+		controller := newPeerCredentials(t, dir(), pair.Cert, pair.Key, bundle)
 		controller.Now = clock
 		host.Now = clock
 		controller.SetIntermediates(slices.Concat(issuing[0].Certificates(), issuing[1].Certificates()))
@@ -460,7 +460,7 @@ func TestAHostThatWasOffComesBackWhateverHappenedMeanwhile(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			creds := member(t, dir(), pair.Cert, pair.Key, bundle)
+			creds := newPeerCredentials(t, dir(), pair.Cert, pair.Key, bundle)
 			creds.Now = clock
 			if _, err := renew(creds); !errors.Is(err, errdefs.ErrDenied) {
 				t.Fatalf("forged below a former root: %v", err)

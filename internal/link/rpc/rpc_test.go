@@ -89,7 +89,7 @@ func wantMessage(t *testing.T, s grpc.ClientStream, want string) {
 	}
 }
 
-func echoing() handlers {
+func echoHandlers() handlers {
 	return handlers{unary: func(_ context.Context, _, in string) (string, error) { return in, nil }}
 }
 
@@ -142,8 +142,8 @@ func (f *fleet) creds(role, name string) *rpc.Credentials {
 	return f.load(role, name)
 }
 
-// expired has a certificate that ended long ago.
-func (f *fleet) expired(role, name string) *rpc.Credentials {
+// expiredCreds has a certificate that ended long ago.
+func (f *fleet) expiredCreds(role, name string) *rpc.Credentials {
 	f.t.Helper()
 	f.issue(role, name, time.Now().Add(-48*time.Hour))
 	return f.load(role, name)
@@ -212,8 +212,8 @@ func call(t *testing.T, conn *grpc.ClientConn, method, in string) (string, error
 	return out.GetValue(), err
 }
 
-// open starts Flow.
-func open(ctx context.Context, conn *grpc.ClientConn, in string) (grpc.ClientStream, error) {
+// openFlow starts Flow.
+func openFlow(ctx context.Context, conn *grpc.ClientConn, in string) (grpc.ClientStream, error) {
 	s, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, flow)
 	if err != nil {
 		return nil, err

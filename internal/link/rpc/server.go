@@ -76,7 +76,7 @@ func Listen(ctx context.Context, cfg ServerConfig, register ...func(grpc.Service
 	for _, r := range register {
 		r(s.grpc)
 	}
-	if names := cfg.Allow.unknown(s.grpc.GetServiceInfo()); len(names) > 0 {
+	if names := cfg.Allow.unknownMethods(s.grpc.GetServiceInfo()); len(names) > 0 {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "listen on %s: allowed but not served: %s", cfg.Address, strings.Join(names, ", "))
 	}
 

@@ -21,7 +21,7 @@ import (
 
 func TestRoleTableDecidesWhoMayCall(t *testing.T) {
 	f := newFleet(t, "home")
-	h := echoing()
+	h := echoHandlers()
 	h.unary = func(ctx context.Context, _, _ string) (string, error) {
 		id, err := rpc.PeerIdentity(ctx)
 		return id.String(), err
@@ -56,7 +56,7 @@ func TestRoleTableDecidesWhoMayCall(t *testing.T) {
 			var err error
 			if c.method == flow {
 				var s grpc.ClientStream
-				if s, err = open(t.Context(), conn, ""); err == nil {
+				if s, err = openFlow(t.Context(), conn, ""); err == nil {
 					got, err = receive(s)
 				}
 			} else {
@@ -67,13 +67,13 @@ func TestRoleTableDecidesWhoMayCall(t *testing.T) {
 				t.Errorf("answer = %q, %v, want %s@x", got, err, c.role)
 			}
 			if !c.may {
-				denied(t, err, c.role+"@x may not call "+path.Base(c.method)+":")
+				wantDenied(t, err, c.role+"@x may not call "+path.Base(c.method)+":")
 			}
 		})
 	}
 }
 
-func TestAServerStoppedBeforeItServesEndsWell(t *testing.T) {
+func TestServerStoppedBeforeServingEndsCleanly(t *testing.T) {
 	f := newFleet(t, "home")
 	creds := f.creds(pki.RoleAgent, "pve1")
 	ctx, cancel := context.WithCancel(t.Context())
@@ -89,15 +89,15 @@ func TestAServerStoppedBeforeItServesEndsWell(t *testing.T) {
 	}
 }
 
-func TestATableWithAnUnknownMethodIsRefused(t *testing.T) {
+func TestRoleTableWithUnknownMethodIsRefused(t *testing.T) {
 	f := newFleet(t, "home")
 	_, err := rpc.Listen(t.Context(), rpc.ServerConfig{
 		Address: "127.0.0.1:0", Credentials: f.creds(pki.RoleAgent, "pve1"), Allow: rpc.Allow{"/test.Test/Ecko": {pki.RoleAdmin}},
-	}, echoing().register)
+	}, echoHandlers().register)
 	expect.Error(t, err, errdefs.ErrInvalid, "/test.Test/Ecko")
 }
 
-func TestNothingOfACallIsLoggedButItsNames(t *testing.T) {
+func TestCallLogContainsOnlyNames(t *testing.T) {
 	const token = "K10deadbeef"
 	f := newFleet(t, "home")
 	served := new(buffer)
@@ -140,7 +140,7 @@ func TestNothingOfACallIsLoggedButItsNames(t *testing.T) {
 		t.Errorf("call = %v, want ErrRefused", err)
 	}
 
-	s, err := open(t.Context(), conn, token)
+	s, err := openFlow(t.Context(), conn, token)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -172,7 +172,7 @@ func TestNothingOfACallIsLoggedButItsNames(t *testing.T) {
 	}
 }
 
-func TestOnlyReadsAreRepeated(t *testing.T) {
+func TestRetriesApplyOnlyToReads(t *testing.T) {
 	f := newFleet(t, "home")
 	var calls atomic.Int32
 	h := handlers{unary: func(context.Context, string, string) (string, error) {
@@ -211,7 +211,7 @@ func TestRefusedConnectionIsUnavailable(t *testing.T) {
 }
 
 // After some failed connections, gRPC pauses for longer than a read is retried.
-func TestAReadReachesAPeerThatHasJustComeBack(t *testing.T) {
+func TestReadReachesPeerThatJustCameBack(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "home")
 	address := loopbacktest.Address(t)
@@ -226,7 +226,7 @@ func TestAReadReachesAPeerThatHasJustComeBack(t *testing.T) {
 	wantAnswer(t, conn, look, "", "here")
 }
 
-func TestASilentPeerEndsAStream(t *testing.T) {
+func TestStreamEndsIfPeerIsUnreachable(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "home")
 	h := handlers{stream: func(ctx context.Context, send func(string) error) error {
@@ -241,7 +241,7 @@ func TestASilentPeerEndsAStream(t *testing.T) {
 		Address: relay.Addr().String(), Name: "pve1", Credentials: f.creds(pki.RoleAdmin, "me"), KeepaliveTimeout: 2 * time.Second,
 	})
 
-	s, err := open(t.Context(), conn, "")
+	s, err := openFlow(t.Context(), conn, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -262,7 +262,7 @@ func TestAQuietStreamOfALivingPeerGoesOn(t *testing.T) {
 	addr := serve(t, f.creds(pki.RoleAgent, "pve1"), h, quiet)
 	conn := dial(t, rpc.Target{Address: addr, Credentials: f.creds(pki.RoleAdmin, "me"), KeepaliveTimeout: 2 * time.Second})
 
-	s, err := open(t.Context(), conn, "")
+	s, err := openFlow(t.Context(), conn, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -294,7 +294,7 @@ func TestShutdownCancelsOpenStreams(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- srv.Run(ctx) }()
 
-	s, err := open(t.Context(), dial(t, rpc.Target{Address: srv.Addr().String(), Credentials: f.creds(pki.RoleAdmin, "me")}), "")
+	s, err := openFlow(t.Context(), dial(t, rpc.Target{Address: srv.Addr().String(), Credentials: f.creds(pki.RoleAdmin, "me")}), "")
 	if err != nil {
 		t.Fatal(err)
 	}

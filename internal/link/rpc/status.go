@@ -44,7 +44,7 @@ func ToStatus(err error) error {
 	if _, isStatus := err.(interface{ GRPCStatus() *status.Status }); isStatus || err == nil {
 		return err
 	}
-	s := status.New(codeOf(err), plain(err.Error()))
+	s := status.New(codeOf(err), sanitizeText(err.Error()))
 	if errdefs.IsUnknown(err) {
 		s, _ = s.WithDetails(&homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN}) // fails only for codes.OK
 	}

@@ -15,7 +15,7 @@ import (
 // Responses contain text from guests, programs and configuration files. protobuf refuses to send a
 // message with invalid UTF-8, so one guest could hide its whole host. Control characters would let
 // a guest manipulate the user's terminal. Bytes fields are unchanged.
-func SanitizeText(m proto.Message) { rewriteTexts(m.ProtoReflect(), isPlain, plain) }
+func SanitizeText(m proto.Message) { rewriteTexts(m.ProtoReflect(), isPlain, sanitizeText) }
 
 // rewriteTexts replaces each string s in a message with rewrite(s), unless keep(s) is true.
 func rewriteTexts(m protoreflect.Message, keep func(string) bool, rewrite func(string) string) {
@@ -88,9 +88,9 @@ func isPlain(s string) bool { return utf8.ValidString(s) && strings.IndexFunc(s,
 // isControl reports whether r is a control character other than newline and tab.
 func isControl(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }
 
-// plain removes carriage returns, and replaces other control characters and invalid UTF-8 with
+// sanitizeText removes carriage returns, and replaces other control characters and invalid UTF-8 with
 // U+FFFD.
-func plain(s string) string {
+func sanitizeText(s string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
 		case r == '\r':

@@ -12,26 +12,26 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// TestATextThatIsNotPlainIsSentAllTheSame: what a guest or a program prints goes into
+// TestTextThatIsNotPlainIsStillSent: what a guest or a program prints goes into
 // answers; protobuf refuses the whole answer for one bad byte, and a terminal obeys
 // what is no text.
-func TestATextThatIsNotPlainIsSentAllTheSame(t *testing.T) {
+func TestTextThatIsNotPlainIsStillSent(t *testing.T) {
 	f := newFleet(t, "home")
-	h := echoing()
+	h := echoHandlers()
 	h.unary = func(context.Context, string, string) (string, error) { return "caf\xe9\r\n\ttea", nil }
 	h.stream = func(_ context.Context, send func(string) error) error { return send("caf\x1b[2J") }
 	conn := dial(t, rpc.Target{Address: serve(t, f.creds(pki.RoleAgent, "pve1"), h, quiet), Credentials: f.creds(pki.RoleAdmin, "x")})
 
 	wantAnswer(t, conn, echo, "", "caf\uFFFD\n\ttea")
 
-	s, err := open(t.Context(), conn, "")
+	s, err := openFlow(t.Context(), conn, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	wantMessage(t, s, "caf\uFFFD[2J")
 }
 
-func TestAllTextsOfAMessageAreMadePlain(t *testing.T) {
+func TestMessageTextsAreSanitized(t *testing.T) {
 	bad := func() *structpb.Value { return structpb.NewStringValue("\xff") }
 	m := &structpb.Struct{Fields: map[string]*structpb.Value{
 		"list": structpb.NewListValue(&structpb.ListValue{Values: []*structpb.Value{bad(), structpb.NewNumberValue(1)}}),
@@ -50,7 +50,7 @@ func TestAllTextsOfAMessageAreMadePlain(t *testing.T) {
 	}
 }
 
-func TestTheTextOfAnErrorIsMadePlain(t *testing.T) {
+func TestErrorTextIsSanitized(t *testing.T) {
 	err := rpc.FromStatus(rpc.ToStatus(errdefs.Errorf(errdefs.ErrRefused, "caf\xe9")))
 	expect.Error(t, err, errdefs.ErrRefused)
 	if got, want := err.Error(), "caf\uFFFD"; got != want {

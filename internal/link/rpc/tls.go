@@ -65,11 +65,11 @@ type fileStamp struct {
 // accepts an expired certificate, which can be replaced while the process runs.
 func LoadTLS(ca, cert, key string) (*Credentials, error) {
 	c := &Credentials{ca: ca, cert: cert, key: key, Now: time.Now}
-	marks, err := c.stamps()
+	marks, err := c.fileStamps()
 	if err != nil {
 		return nil, err
 	}
-	l, err := c.read()
+	l, err := c.readFiles()
 	if err != nil {
 		return nil, err
 	}
@@ -90,14 +90,14 @@ func (c *Credentials) Certificate() *tls.Certificate {
 // NotAfter returns when our certificate expires.
 func (c *Credentials) NotAfter() time.Time { return c.current().pair.Leaf.NotAfter }
 
-func (c *Credentials) log() *slog.Logger {
+func (c *Credentials) logger() *slog.Logger {
 	if c.Log != nil {
 		return c.Log
 	}
 	return slog.Default()
 }
 
-func (c *Credentials) stamps() (m [3]fileStamp, err error) {
+func (c *Credentials) fileStamps() (m [3]fileStamp, err error) {
 	for i, name := range []string{c.ca, c.cert, c.key} {
 		st, err := os.Stat(name)
 		if err != nil {
@@ -108,7 +108,7 @@ func (c *Credentials) stamps() (m [3]fileStamp, err error) {
 	return m, nil
 }
 
-func (c *Credentials) read() (*loaded, error) {
+func (c *Credentials) readFiles() (*loaded, error) {
 	caPEM, err := textfile.ReadRaw(c.ca)
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "credentials: %w", err)
@@ -147,17 +147,17 @@ func (c *Credentials) read() (*loaded, error) {
 func (c *Credentials) current() *loaded {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	marks, err := c.stamps()
+	marks, err := c.fileStamps()
 	if err == nil && marks == c.seen {
 		return c.loaded
 	}
 
 	var l *loaded
 	if err == nil {
-		l, err = c.read()
+		l, err = c.readFiles()
 	}
 	if err != nil {
-		c.log().Warn("changed credentials not used", "error", err)
+		c.logger().Warn("changed credentials not used", "error", err)
 		return c.loaded
 	}
 
@@ -270,7 +270,7 @@ func (s *serverCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthI
 	conn, info, err := credentials.NewTLS(s.c.serverConfig()).ServerHandshake(raw)
 	if err == nil {
 		var tracked net.Conn
-		if tracked, err = s.c.track(conn, raw, info, nil); err != nil {
+		if tracked, err = s.c.trackConn(conn, raw, info, nil); err != nil {
 			_ = conn.Close()
 		}
 		conn = tracked
@@ -312,8 +312,8 @@ func (c *Credentials) logRefused(from string, err error) {
 	}
 
 	c.refused.Report(from+" "+sort,
-		func(n int) { c.log().Warn("caller refused", "address", from, "error", reason, "count", n) },
-		func(n int) { c.log().Warn("callers refused", "count", n) })
+		func(n int) { c.logger().Warn("caller refused", "address", from, "error", reason, "count", n) },
+		func(n int) { c.logger().Warn("callers refused", "count", n) })
 }
 
 // verifiedChain returns the peer's verified certificate chain, or nil if it has none.
@@ -377,7 +377,7 @@ func (s *clientCreds) ClientHandshake(
 		return nil, nil, err
 	}
 
-	first, err := firstBytes(ctx, conn)
+	first, err := readFirstBytes(ctx, conn)
 	var op *net.OpError
 	switch {
 	case errors.As(err, &op) && op.Op == "remote error":
@@ -396,7 +396,7 @@ func (s *clientCreds) ClientHandshake(
 	}
 
 	s.lastError.set(nil)
-	tracked, err := s.c.track(conn, raw, info, func(why error) { s.lastError.set(s.explainPeerError(at, why)) })
+	tracked, err := s.c.trackConn(conn, raw, info, func(why error) { s.lastError.set(s.explainPeerError(at, why)) })
 	if err != nil {
 		_ = conn.Close()
 		fault := s.explainPeerError(at, err)
@@ -475,11 +475,11 @@ func (s *clientCreds) explainPeerError(at string, err error) error {
 	return nil
 }
 
-// firstBytes reads the server's first bytes, to learn whether it accepted our certificate. A TLS
+// readFirstBytes reads the server's first bytes, to learn whether it accepted our certificate. A TLS
 // 1.3 server refuses a client certificate only after the client's handshake has succeeded, with an
 // alert in the first read. gRPC writes before it reads, so it would often report a broken pipe
 // instead. The read returns quickly, because a gRPC server sends its settings without being asked.
-func firstBytes(ctx context.Context, conn net.Conn) ([]byte, error) {
+func readFirstBytes(ctx context.Context, conn net.Conn) ([]byte, error) {
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })
 	b := make([]byte, 512)
 	n, err := conn.Read(b)

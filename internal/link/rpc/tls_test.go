@@ -16,8 +16,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// denied fails unless err is Denied, one line, and has all the parts.
-func denied(t *testing.T, err error, parts ...string) {
+// wantDenied fails unless err is Denied, one line, and has all the parts.
+func wantDenied(t *testing.T, err error, parts ...string) {
 	t.Helper()
 	if !errors.Is(err, errdefs.ErrDenied) {
 		t.Fatalf("not denied: %q: %v", errdefs.KindOf(err), err)
@@ -32,11 +32,11 @@ func denied(t *testing.T, err error, parts ...string) {
 	}
 }
 
-func TestWhoMayConnect(t *testing.T) {
+func TestConnectionAuthorization(t *testing.T) {
 	f := newFleet(t, "home")
 	other := newFleet(t, "home")
 	agent := f.creds(pki.RoleAgent, "pve1")
-	addr := serve(t, agent, echoing(), quiet)
+	addr := serve(t, agent, echoHandlers(), quiet)
 	admin := f.creds(pki.RoleAdmin, "me")
 
 	t.Run("one of the fleet may", func(t *testing.T) {
@@ -45,10 +45,10 @@ func TestWhoMayConnect(t *testing.T) {
 	})
 
 	t.Run("our certificate expired", func(t *testing.T) {
-		creds := f.expired(pki.RoleAdmin, "late")
+		creds := f.expiredCreds(pki.RoleAdmin, "late")
 		creds.RenewCommand = "hlctl trust"
 		_, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echo, "")
-		denied(t, err, "admin-late.pem of admin@late expired on", "to get a new certificate: hlctl trust")
+		wantDenied(t, err, "admin-late.pem of admin@late expired on", "to get a new certificate: hlctl trust")
 	})
 
 	t.Run("our certificate is of another CA", func(t *testing.T) {
@@ -60,7 +60,7 @@ func TestWhoMayConnect(t *testing.T) {
 		}
 		for range 20 { // the server's refusal comes after our handshake: no luck involved
 			_, err = call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echo, "")
-			denied(t, err, "agent at "+addr+" refuses the certificate", "unknown certificate authority", "openssl x509")
+			wantDenied(t, err, "agent at "+addr+" refuses the certificate", "unknown certificate authority", "openssl x509")
 			if !rpc.IsOtherRoot(err) {
 				t.Fatalf("not marked as another root: %v", err)
 			}
@@ -69,7 +69,7 @@ func TestWhoMayConnect(t *testing.T) {
 
 	t.Run("the server is of another CA", func(t *testing.T) {
 		_, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: other.creds(pki.RoleAdmin, "me")}), echo, "")
-		denied(t, err, "has a certificate that the CA in "+other.path("ca.pem")+" did not issue", "openssl x509")
+		wantDenied(t, err, "has a certificate that the CA in "+other.path("ca.pem")+" did not issue", "openssl x509")
 		if !rpc.IsOtherRoot(err) {
 			t.Errorf("not marked as another root: %v", err)
 		}
@@ -77,27 +77,27 @@ func TestWhoMayConnect(t *testing.T) {
 
 	t.Run("the server has another role", func(t *testing.T) {
 		_, err := call(t, dial(t, rpc.Target{Address: addr, Role: pki.RoleController, Credentials: admin}), echo, "")
-		denied(t, err, "should be controller but is agent@pve1", "openssl s_client")
+		wantDenied(t, err, "should be controller but is agent@pve1", "openssl s_client")
 	})
 
 	t.Run("the server has another name", func(t *testing.T) {
 		_, err := call(t, dial(t, rpc.Target{Address: addr, Name: "pve2", Credentials: admin}), echo, "")
-		denied(t, err, "should be agent@pve2 but is agent@pve1", "openssl s_client")
+		wantDenied(t, err, "should be agent@pve2 but is agent@pve1", "openssl s_client")
 	})
 
 	t.Run("the server's certificate expired", func(t *testing.T) {
-		addr := serve(t, f.expired(pki.RoleAgent, "old"), echoing(), quiet)
+		addr := serve(t, f.expiredCreds(pki.RoleAgent, "old"), echoHandlers(), quiet)
 		_, err := call(t, dial(t, rpc.Target{Address: addr, Name: "old", Credentials: admin}), echo, "")
-		denied(t, err, "has a certificate that is not valid now", "renew the certificate of agent@old", "openssl s_client")
+		wantDenied(t, err, "has a certificate that is not valid now", "renew the certificate of agent@old", "openssl s_client")
 		if rpc.IsOtherRoot(err) {
 			t.Errorf("marked as another root: %v", err)
 		}
 	})
 
 	t.Run("a person's certificate does not make a server", func(t *testing.T) {
-		addr := serve(t, f.creds(pki.RoleAdmin, "posing"), echoing(), quiet)
+		addr := serve(t, f.creds(pki.RoleAdmin, "posing"), echoHandlers(), quiet)
 		_, err := call(t, dial(t, rpc.Target{Address: addr, Role: pki.RoleAdmin, Credentials: admin}), echo, "")
-		denied(t, err, "its certificate is not accepted")
+		wantDenied(t, err, "its certificate is not accepted")
 	})
 }
 
@@ -108,11 +108,11 @@ func TestServerRefusesByItself(t *testing.T) {
 	log := new(buffer)
 	creds := f.creds(pki.RoleAgent, "pve1")
 	creds.Log = log.logger()
-	addr := serve(t, creds, echoing(), quiet)
+	addr := serve(t, creds, echoHandlers(), quiet)
 
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(f.ca.Cert())
-	f.expired(pki.RoleAdmin, "late")
+	f.expiredCreds(pki.RoleAdmin, "late")
 	late, err := tls.LoadX509KeyPair(f.path("admin-late.pem"), f.path("admin-late-key.pem"))
 	if err != nil {
 		t.Fatal(err)
@@ -155,8 +155,8 @@ func TestServerRefusesByItself(t *testing.T) {
 
 func TestNewFilesAreUsedWithoutRestart(t *testing.T) {
 	f := newFleet(t, "home")
-	addr := serve(t, f.expired(pki.RoleAgent, "pve1"), echoing(), quiet)
-	creds := f.expired(pki.RoleAdmin, "me")
+	addr := serve(t, f.expiredCreds(pki.RoleAgent, "pve1"), echoHandlers(), quiet)
+	creds := f.expiredCreds(pki.RoleAdmin, "me")
 	if _, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echo, ""); !errors.Is(err, errdefs.ErrDenied) {
 		t.Fatal(err)
 	}

@@ -25,16 +25,16 @@ func viewerInterceptors() (grpc.UnaryServerInterceptor, grpc.StreamServerInterce
 			return reply, err
 		}
 		if m, ok := reply.(proto.Message); ok && err == nil {
-			reply = forViewer(m)
+			reply = messageForViewer(m)
 		}
-		return reply, firstLine(err)
+		return reply, errorForViewer(err)
 	}
 
 	stream := func(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 		if !isViewer(ss.Context()) {
 			return next(srv, ss)
 		}
-		return firstLine(next(srv, viewerStream{ss}))
+		return errorForViewer(next(srv, viewerStream{ss}))
 	}
 	return unary, stream
 }
@@ -54,8 +54,8 @@ func viewerLine(text string) string {
 	return line
 }
 
-// forViewer applies viewerLine to a copy, because the server may still use the message.
-func forViewer(m proto.Message) proto.Message {
+// messageForViewer applies viewerLine to a copy, because the server may still use the message.
+func messageForViewer(m proto.Message) proto.Message {
 	m = proto.Clone(m)
 	rewriteTexts(m.ProtoReflect(), func(s string) bool { return viewerLine(s) == s }, viewerLine)
 	if part, ok := m.(*controllerv1.FollowRunResponse); ok {
@@ -67,8 +67,8 @@ func forViewer(m proto.Message) proto.Message {
 	return m
 }
 
-// firstLine applies viewerLine to an error's text, and keeps its kind and the fixes in that line.
-func firstLine(err error) error {
+// errorForViewer applies viewerLine to an error's text, and keeps its kind and the fixes in that line.
+func errorForViewer(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -93,7 +93,7 @@ type viewerStream struct{ grpc.ServerStream }
 
 func (s viewerStream) SendMsg(m any) error {
 	if m, ok := m.(proto.Message); ok {
-		return s.ServerStream.SendMsg(forViewer(m))
+		return s.ServerStream.SendMsg(messageForViewer(m))
 	}
 	return s.ServerStream.SendMsg(m)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-func TestAnErrorKeepsItsWayOutOverSeveralCalls(t *testing.T) {
+func TestErrorKeepsFixAcrossCalls(t *testing.T) {
 	way := remediation.Start.To("first", "a").Then(remediation.Apply)
 	for _, cause := range []error{errdefs.ErrRefused, context.DeadlineExceeded, errors.New("no kind"), io.ErrUnexpectedEOF} {
 		sent := remediation.Errorf("%w; %v", cause, way)
@@ -32,8 +32,8 @@ func TestAnErrorKeepsItsWayOutOverSeveralCalls(t *testing.T) {
 	}
 }
 
-func TestAViewerGetsOnlyTheWaysOutOfTheFirstLine(t *testing.T) {
-	err := firstLine(errdefs.Errorf(errdefs.ErrRefused, "no; %v\n%v", remediation.Status.See(), remediation.InGuest("a", "then", "ls private")))
+func TestViewerGetsOnlyFixesOfFirstLine(t *testing.T) {
+	err := errorForViewer(errdefs.Errorf(errdefs.ErrRefused, "no; %v\n%v", remediation.Status.See(), remediation.InGuest("a", "then", "ls private")))
 	if diff := cmp.Diff([]remediation.Way{remediation.Status.See()}, remediation.In(err)); diff != "" {
 		t.Errorf("next steps (-want +got):\n%s", diff)
 	}

@@ -56,7 +56,7 @@ func Run(ctx context.Context, client *ssh.Client, c Command, say ErrorTexts) (ex
 			if silence < keepaliveTimeout {
 				return nil
 			}
-			return unavailable(say.Disconnected, errSilent)
+			return noAnswerError(say.Disconnected, errUnresponsive)
 		}
 	}
 
@@ -75,9 +75,9 @@ func runSession(ctx context.Context, client *ssh.Client, c Command, say ErrorTex
 	session, err := openSession(ctx, client)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return 0, unavailable(say.StartTimeout, ctx.Err())
+		return 0, noAnswerError(say.StartTimeout, ctx.Err())
 	case err != nil:
-		return 0, unavailable(say.StartFailed, err)
+		return 0, noAnswerError(say.StartFailed, err)
 	}
 	defer func() { _ = session.Close() }()
 	session.Stdin, session.Stdout, session.Stderr = c.Stdin, c.Stdout, c.Stderr
@@ -109,9 +109,9 @@ func runSession(ctx context.Context, client *ssh.Client, c Command, say ErrorTex
 	case errors.As(err, &status):
 		return status.ExitStatus(), nil // 128 plus the signal number for a killed command
 	case ctx.Err() != nil:
-		return 0, unavailable(say.Timeout, ctx.Err())
+		return 0, noAnswerError(say.Timeout, ctx.Err())
 	}
-	return 0, unavailable(say.Disconnected, err)
+	return 0, noAnswerError(say.Disconnected, err)
 }
 
 // openSession opens a session, and gives up when ctx ends, because a hung machine never answers. It
@@ -137,18 +137,18 @@ func openSession(ctx context.Context, client *ssh.Client) (*ssh.Session, error) 
 	}
 }
 
-func unavailable(what string, err error) error {
+func noAnswerError(what string, err error) error {
 	return errdefs.Unknownf("%s: %w", what, Cause(err))
 }
 
-// errSilent explains why this side closed a connection.
-var errSilent = errors.New("the machine stopped responding")
+// errUnresponsive explains why this side closed a connection.
+var errUnresponsive = errors.New("the machine stopped responding")
 
 // Cause returns err, unless err only says that this side closed the connection. It then returns the
 // real reason: the machine stopped answering.
 func Cause(err error) error {
 	if rpc.ClosedLocally(err) {
-		return errSilent
+		return errUnresponsive
 	}
 	return err
 }

@@ -29,8 +29,8 @@ func connect(t *testing.T, s *sshtest.Server) (client *ssh.Client, off *atomic.B
 	s.Authorized = []ssh.PublicKey{key.PublicKey()}
 	near, far := net.Pipe()
 	off = new(atomic.Bool)
-	go s.Serve(unhurried(far, off))
-	conn, chans, reqs, err := ssh.NewClientConn(unhurried(near, new(atomic.Bool)), "pipe", &ssh.ClientConfig{
+	go s.Serve(newBufferedConn(far, off))
+	conn, chans, reqs, err := ssh.NewClientConn(newBufferedConn(near, new(atomic.Bool)), "pipe", &ssh.ClientConfig{
 		User: "root", Auth: []ssh.AuthMethod{ssh.PublicKeys(key)}, HostKeyCallback: ssh.FixedHostKey(s.HostKey()),
 	})
 	if err != nil {
@@ -49,7 +49,7 @@ type buffered struct {
 	close func() // once
 }
 
-func unhurried(c net.Conn, off *atomic.Bool) net.Conn {
+func newBufferedConn(c net.Conn, off *atomic.Bool) net.Conn {
 	b := buffered{Conn: c, out: make(chan []byte, 1000), over: make(chan struct{})}
 	b.close = sync.OnceFunc(func() { close(b.over) })
 	go func() {
@@ -77,7 +77,7 @@ func (b buffered) Close() error {
 	return b.Conn.Close()
 }
 
-func TestACommandHasItsInputOutputAndExitCode(t *testing.T) {
+func TestCommandHasInputOutputAndExitCode(t *testing.T) {
 	s := sshtest.Start(t)
 	s.Run = func(c sshtest.Command) int {
 		_, _ = io.Copy(c.Stdout, c.Stdin)
@@ -105,7 +105,7 @@ func TestACommandHasItsInputOutputAndExitCode(t *testing.T) {
 
 // x/crypto/ssh gives a signal's number; if it ceased to, a command that was killed would
 // have ended well.
-func TestASignalIsAnExitCodeAsInAShell(t *testing.T) {
+func TestSignalBecomesShellExitCode(t *testing.T) {
 	for name, want := range map[string]int{"TERM": 143, "KILL": 137, "unheard of": 128} {
 		s := sshtest.Start(t)
 		s.Signal = name
@@ -191,7 +191,7 @@ type deaf struct{ ssh.Conn }
 func (deaf) OpenChannel(string, []byte) (ssh.Channel, <-chan *ssh.Request, error) { select {} }
 func (deaf) Close() error                                                         { return net.ErrClosed }
 
-func TestASessionThatNobodyAnswersIsGivenUpInTime(t *testing.T) {
+func TestUnansweredSessionTimesOut(t *testing.T) {
 	client := &ssh.Client{Conn: deaf{}}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -200,7 +200,7 @@ func TestASessionThatNobodyAnswersIsGivenUpInTime(t *testing.T) {
 	}
 }
 
-func TestAClosedConnectionIsNoReason(t *testing.T) {
+func TestClosedConnectionIsNotReportedAsCause(t *testing.T) {
 	for _, err := range []error{&net.OpError{Op: "read", Net: "tcp", Err: net.ErrClosed}, errors.New("ssh: write tcp: use of closed network connection")} {
 		if got, want := Cause(err).Error(), "the machine stopped responding"; got != want {
 			t.Errorf("Cause(%v) = %q, want %q", err, got, want)
@@ -215,7 +215,7 @@ func TestAClosedConnectionIsNoReason(t *testing.T) {
 	}
 }
 
-func TestACommandMaySucceedWithoutReadingItsInput(t *testing.T) {
+func TestCommandMaySucceedWithoutReadingInput(t *testing.T) {
 	s := sshtest.Start(t)
 	synctest.Test(t, func(t *testing.T) {
 		s.Run = func(sshtest.Command) int {

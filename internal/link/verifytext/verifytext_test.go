@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestOnlyALineThatMayQuoteACommandIsChanged(t *testing.T) {
+func TestLineIsChangedOnlyIfItMayQuoteACommand(t *testing.T) {
 	for line, want := range map[string]string{
 		"verify app on pve1: login hunter2: exit 1":                      "verify app on pve1: " + Failed,
 		"verify the cluster for a through b on pve1: login hunter2":      "verify the cluster for a through b on pve1: " + Failed,

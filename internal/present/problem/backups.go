@@ -20,8 +20,8 @@ var BackupPlaces = map[controllerv1.BackupPlaceKind]string{
 	controllerv1.BackupPlaceKind_BACKUP_PLACE_KIND_S3:         "s3",
 }
 
-// backup adds a place whose last backup has failed, or is too old.
-func (j *judge) backup(b *controllerv1.BackupStatus) {
+// judgeBackup adds a place whose last backup has failed, or is too old.
+func (j *judge) judgeBackup(b *controllerv1.BackupStatus) {
 	at := timeOf(b.GetAt())
 	if b.GetFailed() == "" && (at.IsZero() || j.now.Sub(at) < backupOverdue) {
 		return
@@ -33,7 +33,7 @@ func (j *judge) backup(b *controllerv1.BackupStatus) {
 		where = "in " + b.GetPlace()
 	}
 
-	p := j.add(BackupOverdue, Subject{Type: Fleet, Name: word}, hlctl("to create a backup now", "backup create"), "The backup %s is overdue", where)
+	p := j.add(BackupOverdue, Subject{Type: Fleet, Name: word}, hlctlFix("to create a backup now", "backup create"), "The backup %s is overdue", where)
 	p.Detail = "the last backup was stored " + human.Span(j.now.Sub(at)) + " ago"
 	if b.GetFailed() != "" {
 		p.Title = "The backup " + where + " has failed"
@@ -65,7 +65,7 @@ func copiesOnOneHost(status *controllerv1.StatusResponse) List {
 			return nil
 		}
 		if offSite {
-			fix = hlctl("to write a backup to "+b.GetPlace(), "backup create")
+			fix = hlctlFix("to write a backup to "+b.GetPlace(), "backup create")
 		}
 	}
 

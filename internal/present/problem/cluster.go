@@ -22,34 +22,34 @@ func (j *judge) judgeCluster() {
 	}
 
 	v := j.voters()
-	outage := j.outage(c, v)
-	etcd := j.etcd(c)
+	outage := j.judgeOutage(c, v)
+	etcd := j.judgeEtcd(c)
 	first := len(j.all)
 	if outage == nil {
-		j.quorumAtRisk(c, v)
-		j.sharedAddress(c)
-		j.cordons(c)
+		j.judgeQuorumRisk(c, v)
+		j.judgeVIP(c)
+		j.judgeCordons(c)
 	}
-	j.findings(c, outage)
+	j.addFindings(c, outage)
 	j.judgeRehearsal(c.GetRehearsal())
 
 	// A run passes through such states, and ends them.
 	if j.status.GetRun() != 0 && slices.ContainsFunc(j.allGuests(), (*controllerv1.GuestStatus).GetBusy) {
 		for _, p := range j.all[first:] {
-			if !j.knownBefore(p) && p.Cause == "" {
-				p.Fix = hlctl("to follow the run", "runs follow")
+			if !j.wasKnownBefore(p) && p.Cause == "" {
+				p.Fix = hlctlFix("to follow the run", "runs follow")
 				p.Else = remediation.Way{}
-				p.intend()
+				p.markIntended()
 			}
 		}
 	}
 
-	j.blameMembers(cmp.Or(outage, etcd))
-	j.placement()
+	j.blameNodes(cmp.Or(outage, etcd))
+	j.judgePlacement()
 }
 
-// blameMembers lists the nodes that cannot be checked below a problem of the cluster, which may be nil.
-func (j *judge) blameMembers(cause *Problem) {
+// blameNodes lists the nodes that cannot be checked below a problem of the cluster, which may be nil.
+func (j *judge) blameNodes(cause *Problem) {
 	if cause == nil || cause.Kind == EtcdFilling {
 		return
 	}
@@ -61,8 +61,8 @@ func (j *judge) blameMembers(cause *Problem) {
 	}
 }
 
-// etcd adds an alarm of etcd, or a database that nears its quota. It returns nil if there is neither.
-func (j *judge) etcd(c *controllerv1.ClusterStatus) *Problem {
+// judgeEtcd adds an alarm of etcd, or a database that nears its quota. It returns nil if there is neither.
+func (j *judge) judgeEtcd(c *controllerv1.ClusterStatus) *Problem {
 	space := c.GetEtcdSpace()
 	size := fmt.Sprintf("the database size is %s of a %s quota, with %s in use", human.Size(space.GetBytes()), human.Size(space.GetQuotaBytes()), human.Size(space.GetUsedBytes()))
 
@@ -84,29 +84,29 @@ func (j *judge) etcd(c *controllerv1.ClusterStatus) *Problem {
 	return p
 }
 
-// kubectl returns a fix that runs kubectl in a server, so that it needs no kubeconfig.
-func (j *judge) kubectl(purpose, args string) remediation.Way {
+// kubectlFix returns a fix that runs kubectl in a server, so that it needs no kubeconfig.
+func (j *judge) kubectlFix(purpose, args string) remediation.Way {
 	for _, g := range j.status.GetGuests() {
 		if g.GetRole() == homelabv1.Role_ROLE_SERVER && fact.IsYes(g.GetLook().GetK3S().GetNodes().GetKnown()) && Answers(j.hosts[g.GetHost()]) {
 			return remediation.InGuest(g.GetName(), purpose, "sudo k3s kubectl "+args)
 		}
 	}
-	return onHost("", purpose, "kubectl "+args)
+	return hostCommandFix("", purpose, "kubectl "+args)
 }
 
-// sharedAddress adds a problem for a virtual IP at which the API does not answer.
-func (j *judge) sharedAddress(c *controllerv1.ClusterStatus) {
+// judgeVIP adds a problem for a virtual IP at which the API does not answer.
+func (j *judge) judgeVIP(c *controllerv1.ClusterStatus) {
 	if !fact.IsNo(c.GetVipAnswers()) || !fact.IsYes(c.GetApi()) || !slices.ContainsFunc(j.status.GetGuests(), (*controllerv1.GuestStatus).GetVoter) {
 		return
 	}
 	p := j.addAdvised(VIPSilent, wholeCluster, "The virtual IP %s does not respond", c.GetVip())
 	p.Detail = "kubectl cannot reach the cluster at this address"
-	p.Else = j.kubectl("to check that kube-vip is running", "get pods -A")
+	p.Else = j.kubectlFix("to check that kube-vip is running", "get pods -A")
 	j.blame(p, j.find(j.label, EtcdFull)) // kube-vip cannot renew its lease
 }
 
-// cordons adds the cordoned Nodes of healthy guests. The cordon of any other guest is the lesser problem.
-func (j *judge) cordons(c *controllerv1.ClusterStatus) {
+// judgeCordons adds the cordoned Nodes of healthy guests. The cordon of any other guest is the lesser problem.
+func (j *judge) judgeCordons(c *controllerv1.ClusterStatus) {
 	cordoned := map[string]bool{}
 	for _, n := range c.GetNodes() {
 		cordoned[n.GetName()] = n.GetCordoned()
@@ -117,7 +117,7 @@ func (j *judge) cordons(c *controllerv1.ClusterStatus) {
 			continue
 		}
 
-		p := j.add(NodeCordoned, guestSubject(g), j.kubectl("to uncordon it", "uncordon "+g.GetNodeName()), "Node %s is cordoned", g.GetNodeName())
+		p := j.add(NodeCordoned, guestSubject(g), j.kubectlFix("to uncordon it", "uncordon "+g.GetNodeName()), "Node %s is cordoned", g.GetNodeName())
 		p.Detail = "no new pods are scheduled on the node"
 		if g.GetOwnCordon() {
 			p.Detail = "a run drained the node, but did not finish"
@@ -131,8 +131,8 @@ func (j *judge) cordons(c *controllerv1.ClusterStatus) {
 	}
 }
 
-// findings adds the differences between the Spec and the cluster that no other problem covers. outage may be nil.
-func (j *judge) findings(c *controllerv1.ClusterStatus, outage *Problem) {
+// addFindings adds the differences between the Spec and the cluster that no other problem covers. outage may be nil.
+func (j *judge) addFindings(c *controllerv1.ClusterStatus, outage *Problem) {
 	for _, f := range c.GetFindings() {
 		if !f.GetBad() {
 			continue
@@ -144,8 +144,8 @@ func (j *judge) findings(c *controllerv1.ClusterStatus, outage *Problem) {
 		case "restore":
 			p := j.addAdvised(RestoreUnfinished, wholeCluster, "The restore of snapshot %s has not finished", f.GetName())
 			if j.status.GetRun() != 0 {
-				p.Fix = hlctl("to follow the run", "runs follow")
-				p.intend()
+				p.Fix = hlctlFix("to follow the run", "runs follow")
+				p.markIntended()
 			}
 		case "snapshot":
 			p := j.addAdvised(SnapshotOverdue, wholeCluster, "An etcd snapshot is overdue")
@@ -154,22 +154,22 @@ func (j *judge) findings(c *controllerv1.ClusterStatus, outage *Problem) {
 		case "no-cni":
 			p := j.addAdvised(NoCNI, wholeCluster, "Nodes are waiting for a CNI")
 			p.Detail = text
-			p.Else = j.kubectl("if a CNI is installed, check its pods", "get pods -A")
+			p.Else = j.kubectlFix("if a CNI is installed, check its pods", "get pods -A")
 		case "ghost-node":
-			p := j.add(GhostNode, named, j.kubectl("if the machine no longer exists", "delete node "+f.GetName()), "%s", text)
+			p := j.add(GhostNode, named, j.kubectlFix("if the machine no longer exists", "delete node "+f.GetName()), "%s", text)
 			if f.GetGuest() != "" {
-				p.Fix = hlctl("to see what apply would do with the node", "plan")
+				p.Fix = hlctlFix("to see what apply would do with the node", "plan")
 			}
 		case "ghost-member":
-			j.add(GhostMember, named, hlctl("to list the etcd members", "k3s members"), "%s", text)
+			j.add(GhostMember, named, hlctlFix("to list the etcd members", "k3s members"), "%s", text)
 		case "version", "address", "config", "certificate":
-			j.difference(f, text)
+			j.addSettingsFinding(f, text)
 		}
 	}
 }
 
-// difference adds a finding about a node's settings. A guest that is not healthy has a greater problem.
-func (j *judge) difference(f *controllerv1.ClusterFinding, text string) {
+// addSettingsFinding adds a finding about a node's settings. A guest that is not healthy has a greater problem.
+func (j *judge) addSettingsFinding(f *controllerv1.ClusterFinding, text string) {
 	about := Subject{Type: Cluster, Name: f.GetName()}
 	title := "The servers have different settings"
 	if i := slices.IndexFunc(j.status.GetGuests(), func(g *controllerv1.GuestStatus) bool { return g.GetName() == f.GetGuest() }); i >= 0 {
@@ -180,11 +180,11 @@ func (j *judge) difference(f *controllerv1.ClusterFinding, text string) {
 		about = guestSubject(g)
 		title = g.GetName() + " differs from the Spec"
 	}
-	j.add(MemberDiffers, about, hlctl("to see the required changes", "plan"), "%s", title).Detail = text
+	j.add(MemberDiffers, about, hlctlFix("to see the required changes", "plan"), "%s", title).Detail = text
 }
 
-// placement adds the problem of a host whose loss costs the quorum.
-func (j *judge) placement() {
+// judgePlacement adds the problem of a host whose loss costs the quorum.
+func (j *judge) judgePlacement() {
 	hostOf := map[string]string{}
 	usable := 0
 	for _, g := range j.allGuests() {
@@ -210,6 +210,6 @@ func (j *judge) placement() {
 	p.Detail = fmt.Sprintf("the host runs %d of the %d servers (%s)", len(servers), len(hostOf), strings.Join(servers, ", "))
 	if usable < 3 {
 		p.Severity = Info
-		p.Fix = hlctl("to see how to add a third host", "help hosts add")
+		p.Fix = hlctlFix("to see how to add a third host", "help hosts add")
 	}
 }

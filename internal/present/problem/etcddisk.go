@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// slowEtcd adds the problem of a server whose disk is too slow for etcd, or returns nil.
-func (j *judge) slowEtcd(g *controllerv1.GuestStatus) *Problem {
+// judgeEtcdDiskSpeed adds the problem of a server whose disk is too slow for etcd, or returns nil.
+func (j *judge) judgeEtcdDiskSpeed(g *controllerv1.GuestStatus) *Problem {
 	measured := g.GetLook().GetK3S().GetEtcdDisk()
 	if !measured.GetSlow() {
 		return nil
@@ -24,7 +24,7 @@ func (j *judge) slowEtcd(g *controllerv1.GuestStatus) *Problem {
 		storage = "Storage " + disk.GetStorage()
 	}
 
-	p := j.add(EtcdSlow, guestSubject(g), toFasterStorage(g, disk), "%s on %s is too slow for etcd in %s", storage, g.GetHost(), g.GetName())
+	p := j.add(EtcdSlow, guestSubject(g), fasterStorageFix(g, disk), "%s on %s is too slow for etcd in %s", storage, g.GetHost(), g.GetName())
 	took := measured.GetFsyncP99().AsDuration()
 	p.Detail = fmt.Sprintf("the slowest 1 %% of etcd's writes take %s (recommended: under 10 ms)", human.Latency(took))
 	if took <= k3s.SlowFsync {
@@ -33,8 +33,8 @@ func (j *judge) slowEtcd(g *controllerv1.GuestStatus) *Problem {
 	return p
 }
 
-// toFasterStorage returns the fix for a slow disk. disk is nil if the VM's disks are unknown.
-func toFasterStorage(g *controllerv1.GuestStatus, disk *homelabv1.Disk) remediation.Way {
+// fasterStorageFix returns the fix for a slow disk. disk is nil if the VM's disks are unknown.
+func fasterStorageFix(g *controllerv1.GuestStatus, disk *homelabv1.Disk) remediation.Way {
 	if disk.GetSlot() == "" {
 		return remediation.OnHost(g.GetHost(), "move the VM's disk to an SSD. To find the disk", "qm config %d", g.GetVmid())
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-var startController = onHost("the controller's host", "to start it", "systemctl restart hl-controller")
+var startController = hostCommandFix("the controller's host", "to start it", "systemctl restart hl-controller")
 
 // Unanswered returns the list of somebody who gets no status. reason says why, and since is the last answer.
 func Unanswered(reason string, since time.Time) List {
@@ -31,7 +31,7 @@ func OfClient(client, controller string) List {
 	return List{{
 		Kind: VersionsDiffer, Subject: Subject{Type: Controller, Name: "hlctl"}, Severity: Warning,
 		Title: "This hlctl has version " + client, Detail: "the controller has " + controller,
-		Fix: hlctl("if hlctl is newer, upgrade the hosts", "hosts upgrade"),
+		Fix: hlctlFix("if hlctl is newer, upgrade the hosts", "hosts upgrade"),
 	}}
 }
 
@@ -41,19 +41,19 @@ func (j *judge) judgeFleet() {
 	fleet := Subject{Type: Fleet}
 	switch {
 	case len(s.GetHosts()) == 0:
-		j.add(NoHosts, fleet, hlctl("to see how to add a host", "help hosts add"), "No host has joined yet").Detail = "the controller has not found any host agent"
+		j.add(NoHosts, fleet, hlctlFix("to see how to add a host", "help hosts add"), "No host has joined yet").Detail = "the controller has not found any host agent"
 	case s.GetFleet() == "":
-		j.add(NoSpec, fleet, hlctl("to apply a Spec", remediation.Apply, "-f", "homelab.yaml"), "No Spec has been applied yet")
+		j.add(NoSpec, fleet, hlctlFix("to apply a Spec", remediation.Apply, "-f", "homelab.yaml"), "No Spec has been applied yet")
 	}
 
 	for _, name := range s.GetSetAside() {
-		p := j.add(SpecSetAside, Subject{Type: Fleet, Name: name}, hlctl("to manage it again", remediation.Apply, "-f", "FILE"), "Spec %s is not monitored", name)
+		p := j.add(SpecSetAside, Subject{Type: Fleet, Name: name}, hlctlFix("to manage it again", remediation.Apply, "-f", "FILE"), "Spec %s is not monitored", name)
 		p.Detail = "an earlier release replaced this Spec and did not store its content"
 	}
 	if s.GetPaused() != "" {
-		p := j.add(Paused, fleet, hlctl("to allow changes again", remediation.Resume), "All changes are paused")
+		p := j.add(Paused, fleet, hlctlFix("to allow changes again", remediation.Resume), "All changes are paused")
 		p.Detail = evidence(s.GetPaused(), remediation.EndPause)
-		p.intend()
+		p.markIntended()
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(s.GetSilentControllers())) {
@@ -61,37 +61,37 @@ func (j *judge) judgeFleet() {
 		p.Severity = Warning
 		p.Since = timeOf(s.GetSilentControllers()[name])
 		p.Detail = "another controller has taken over"
-		p.Else = onHost("the other controllers' hosts", "if it was removed permanently", startController.Shell)
+		p.Else = hostCommandFix("the other controllers' hosts", "if it was removed permanently", startController.Shell)
 	}
 	if why := s.GetHeartbeatFailed(); why != "" {
 		fix := remediation.Manual("check the monitoring service and the heartbeat URL in controller.yaml").Then(remediation.NotifyTest)
 		j.add(HeartbeatFailed, fleet, fix, "The controller cannot send its heartbeat").Detail = why
 	}
 
-	j.selftest(s.GetSelftest())
-	j.versions()
+	j.judgeSelftest(s.GetSelftest())
+	j.judgeVersions()
 	for _, b := range s.GetBackups() {
-		j.backup(b)
+		j.judgeBackup(b)
 	}
 	for _, c := range s.GetEnding() {
-		j.certificate(c)
+		j.judgeCertificate(c)
 	}
 }
 
-func (j *judge) selftest(s *controllerv1.SelftestStatus) {
+func (j *judge) judgeSelftest(s *controllerv1.SelftestStatus) {
 	switch fleet := (Subject{Type: Fleet}); {
 	case s.GetBy() != "":
-		p := j.add(SelftestRuns, fleet, hlctl("to follow the run", remediation.FollowRun), "%s is running a selftest", s.GetBy())
+		p := j.add(SelftestRuns, fleet, hlctlFix("to follow the run", remediation.FollowRun), "%s is running a selftest", s.GetBy())
 		p.Since = timeOf(s.GetSince())
-		p.intend()
+		p.markIntended()
 	case s != nil:
-		p := j.add(SelftestLeft, fleet, hlctl("to remove them", remediation.Selftest), "A selftest has left its guests behind")
+		p := j.add(SelftestLeft, fleet, hlctlFix("to remove them", remediation.Selftest), "A selftest has left its guests behind")
 		p.Since = timeOf(s.GetSince())
 		p.Detail = "the selftest stopped before its cleanup"
 	}
 }
 
-func (j *judge) versions() {
+func (j *judge) judgeVersions() {
 	var others []string
 	for _, h := range j.status.GetHosts() {
 		if v := j.status.GetVersion(); v != "" && Answers(h) && h.GetVersion() != "" && !version.Same(h.GetVersion(), v) {
@@ -101,13 +101,13 @@ func (j *judge) versions() {
 	if len(others) == 0 {
 		return
 	}
-	p := j.add(VersionsDiffer, Subject{Type: Fleet}, hlctl("to upgrade them", "hosts upgrade"), "Not all host agents have the controller's version %s", j.status.GetVersion())
+	p := j.add(VersionsDiffer, Subject{Type: Fleet}, hlctlFix("to upgrade them", "hosts upgrade"), "Not all host agents have the controller's version %s", j.status.GetVersion())
 	p.Detail = human.Abbreviate(others, mostNames)
 	j.blame(p, j.find("", Paused)) // an upgrade of the hosts pauses all changes
 }
 
-// certificate adds a certificate that should have been renewed by now.
-func (j *judge) certificate(c *controllerv1.CertificateStatus) {
+// judgeCertificate adds a certificate that should have been renewed by now.
+func (j *judge) judgeCertificate(c *controllerv1.CertificateStatus) {
 	subject := c.GetRole() + "@" + c.GetName()
 	ends := timeOf(c.GetNotAfter())
 	verb := "expires"
@@ -124,20 +124,20 @@ func (j *judge) certificate(c *controllerv1.CertificateStatus) {
 	switch c.GetRole() {
 	case "root", "issuing":
 		p.Title = "The CA " + strconv.Quote(c.GetName()) + " " + when
-		p.Fix = hlctl("to replace it", "trust rotate-ca")
+		p.Fix = hlctlFix("to replace it", "trust rotate-ca")
 	case "controller":
-		p.Fix = onHost("the controller's host", "to see why it was not renewed", "journalctl -u hl-controller -n 50")
+		p.Fix = hostCommandFix("the controller's host", "to see why it was not renewed", "journalctl -u hl-controller -n 50")
 	case "agent":
-		p.Fix = onHost(c.GetName(), "to see why it was not renewed", "journalctl -u hl-agent -n 50")
+		p.Fix = hostCommandFix(c.GetName(), "to see why it was not renewed", "journalctl -u hl-agent -n 50")
 		if !Answers(j.hosts[c.GetName()]) {
 			p.Detail = "it will be renewed when the host is reachable again"
-			p.Fix = hlctl("if the host was removed permanently", "trust revoke", subject)
+			p.Fix = hlctlFix("if the host was removed permanently", "trust revoke", subject)
 		}
 	case "viewer":
-		p.Fix = hlctl("to issue new credentials for this user", "trust add", c.GetName())
-		p.Else = hlctl("if it is no longer needed", "trust revoke", subject)
+		p.Fix = hlctlFix("to issue new credentials for this user", "trust add", c.GetName())
+		p.Else = hlctlFix("if it is no longer needed", "trust revoke", subject)
 	default:
-		p.Fix = hlctl("if it is yours", "trust renew")
-		p.Else = hlctl("if it belongs to another user", "trust add", c.GetName(), "--role", "admin")
+		p.Fix = hlctlFix("if it is yours", "trust renew")
+		p.Else = hlctlFix("if it belongs to another user", "trust add", c.GetName(), "--role", "admin")
 	}
 }

@@ -32,7 +32,7 @@ func (j *judge) judgeGuests() {
 	}
 
 	if len(outdated) > 0 {
-		j.addAdvised(ImagesOutdated, Subject{Type: Fleet}, "%s with changes that need a recreation", count(len(outdated), "guest")).Detail =
+		j.addAdvised(ImagesOutdated, Subject{Type: Fleet}, "%s with changes that need a recreation", countWithNoun(len(outdated), "guest")).Detail =
 			human.Abbreviate(outdated, 10) + " (newer image or changed settings)"
 	}
 }
@@ -40,21 +40,21 @@ func (j *judge) judgeGuests() {
 // judgeGuest adds the problems of one guest, and links them to their causes.
 func (j *judge) judgeGuest(g *controllerv1.GuestStatus) {
 	for _, old := range g.GetOldVms() {
-		p := j.add(OldVM, guestSubject(g), hlctl("to see how to retire the old VM", "plan"), "%s still has the old VM of %s", old.GetHost(), g.GetName())
+		p := j.add(OldVM, guestSubject(g), hlctlFix("to see how to retire the old VM", "plan"), "%s still has the old VM of %s", old.GetHost(), g.GetName())
 		p.Detail = fmt.Sprintf("VM %d has the same address, and must not run", old.GetVmid())
 	}
 
-	unmounted := j.unmounted(g)
-	slow := j.slowEtcd(g)
-	j.missingMount(g)
-	undeclared := j.undeclaredNode(g)
+	unmounted := j.judgeUnmountedDisks(g)
+	slow := j.judgeEtcdDiskSpeed(g)
+	j.judgeMissingMount(g)
+	undeclared := j.judgeUndeclaredNode(g)
 	if g.GetHealth() == controllerv1.Health_HEALTH_HEALTHY {
-		j.risks(g)
-		j.guestUpdates(g)
+		j.judgeRisks(g)
+		j.judgeGuestUpdateNeeds(g)
 		return
 	}
 
-	p := j.guestState(g)
+	p := j.judgeGuestState(g)
 	j.ofGuest[g.GetName()] = p
 	if len(g.GetToRestore()) > 0 && !p.Intended && slices.Contains([]Kind{GuestAbsent, GuestUnknown, DiskMissing}, p.Kind) {
 		offerRestore(p, g)
@@ -87,19 +87,19 @@ func (j *judge) addCannotStart(g *controllerv1.GuestStatus) {
 	j.blame(p, j.downBridge(g))
 }
 
-// unmounted adds the problem of a guest whose data disk is not mounted, or returns nil. Removing k3s unmounts the disk
+// judgeUnmountedDisks adds the problem of a guest whose data disk is not mounted, or returns nil. Removing k3s unmounts the disk
 // with the volumes of its pods.
-func (j *judge) unmounted(g *controllerv1.GuestStatus) *Problem {
+func (j *judge) judgeUnmountedDisks(g *controllerv1.GuestStatus) *Problem {
 	for _, m := range g.GetLook().GetMounts() {
 		if !m.GetMounted() && !g.GetBusy() && !g.GetRemoved() {
-			return j.notMounted(g, m)
+			return j.addNotMounted(g, m)
 		}
 	}
 	return nil
 }
 
-// undeclaredNode adds the problem of a node that the Spec does not describe as that node, or returns nil.
-func (j *judge) undeclaredNode(g *controllerv1.GuestStatus) *Problem {
+// judgeUndeclaredNode adds the problem of a node that the Spec does not describe as that node, or returns nil.
+func (j *judge) judgeUndeclaredNode(g *controllerv1.GuestStatus) *Problem {
 	note := g.GetUndeclaredNode()
 	if len(note.GetWaysOut()) == 0 {
 		return nil
@@ -110,23 +110,23 @@ func (j *judge) undeclaredNode(g *controllerv1.GuestStatus) *Problem {
 	return j.add(UndeclaredNode, guestSubject(g), fix.Then(remediation.Apply), "%s", title)
 }
 
-// missingMount adds the problem of a guest that was never set up for a mount of the Spec. That does not stop its k3s.
-func (j *judge) missingMount(g *controllerv1.GuestStatus) {
+// judgeMissingMount adds the problem of a guest that was never set up for a mount of the Spec. That does not stop its k3s.
+func (j *judge) judgeMissingMount(g *controllerv1.GuestStatus) {
 	if len(g.GetMissingMounts()) == 0 || g.GetBusy() {
 		return
 	}
 	m := g.GetMissingMounts()[0]
-	p := j.notMounted(g, m)
+	p := j.addNotMounted(g, m)
 	p.Severity = Warning
 	p.Detail = "the mount is missing from /etc/fstab, so programs are not using the data disk"
 }
 
-func (j *judge) notMounted(g *controllerv1.GuestStatus, m *homelabv1.Mount) *Problem {
+func (j *judge) addNotMounted(g *controllerv1.GuestStatus, m *homelabv1.Mount) *Problem {
 	return j.addAdvised(DiskNotMounted, guestSubject(g), "Data disk %s of %s is not mounted at %s", m.GetSlot(), g.GetName(), m.GetPath())
 }
 
-// guestState adds the problem of a guest that is not healthy.
-func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
+// judgeGuestState adds the problem of a guest that is not healthy.
+func (j *judge) judgeGuestState(g *controllerv1.GuestStatus) *Problem {
 	name := g.GetName()
 	add := func(kind Kind, title string) *Problem {
 		p := j.addAdvised(kind, guestSubject(g), title, name)
@@ -139,7 +139,7 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 	checkedMember := g.GetLook() != nil && g.GetNodeName() != ""
 	switch {
 	case g.GetBusy() && Answers(j.hosts[g.GetHost()]):
-		return j.busy(g)
+		return j.addBusyGuest(g)
 	case g.GetHealth() == controllerv1.Health_HEALTH_BOOTING:
 		return add(GuestStarting, "%s is starting")
 	case g.GetConflict():
@@ -147,8 +147,8 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 		p.Fix.Purpose = "to see your options"
 		return p
 	case g.GetPower() == homelabv1.Power_POWER_ABSENT:
-		return absent(add(GuestAbsent, "%s has no VM"), g)
-	case !unwell && checkedMember && uncreated(j.status.GetCluster()):
+		return describeAbsentGuest(add(GuestAbsent, "%s has no VM"), g)
+	case !unwell && checkedMember && isClusterUncreated(j.status.GetCluster()):
 		p := add(NotMember, "%s is not a working node of the cluster")
 		p.Detail = "there is no cluster yet"
 		return p
@@ -177,29 +177,29 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 		if addresses := g.GetAddresses(); len(addresses) > 0 {
 			command += " " + addresses[0]
 		}
-		p.Fix = onHost(g.GetHost(), "to find that machine's MAC address", command)
+		p.Fix = hostCommandFix(g.GetHost(), "to find that machine's MAC address", command)
 	case s.kind == GuestStopped && j.isStranded(g) && g.GetStoppedOnPurpose(): // by the record of an earlier release
 		p.Detail = "the VM was not started again after the drain of " + g.GetHost()
 	case g.GetStoppedOnPurpose() && s.kind == GuestStopped:
 		p.Title = name + " is stopped on purpose"
 		p.Detail = ""
 		p.Else = remediation.Way{}
-		p.intend()
+		p.markIntended()
 	case g.GetRemoved() && s.kind == NotMember:
 		p.Title = name + " was removed from the cluster"
 		p.Detail = "the Spec still lists it as a node"
 		p.Else = remediation.Way{}
-		p.intend()
+		p.markIntended()
 	}
 	return p
 }
 
-// busy adds the problem of a guest that a run works on. A repair does not excuse the failure that it repairs.
-func (j *judge) busy(g *controllerv1.GuestStatus) *Problem {
-	p := j.add(GuestBusy, guestSubject(g), hlctl("to follow the run", "runs follow"), "%s is being changed", g.GetName())
-	p.intend()
+// addBusyGuest adds the problem of a guest that a run works on. A repair does not excuse the failure that it repairs.
+func (j *judge) addBusyGuest(g *controllerv1.GuestStatus) *Problem {
+	p := j.add(GuestBusy, guestSubject(g), hlctlFix("to follow the run", "runs follow"), "%s is being changed", g.GetName())
+	p.markIntended()
 	for _, kind := range []Kind{GuestBusy, GuestStopped, GuestPaused, GuestHangs, K3sDown} {
-		if earlier := (Problem{Kind: kind, Subject: p.Subject}); j.knownBefore(&earlier) {
+		if earlier := (Problem{Kind: kind, Subject: p.Subject}); j.wasKnownBefore(&earlier) {
 			p.Title = g.GetName() + " is being repaired"
 			p.Severity = Critical
 			p.Intended = false
@@ -208,16 +208,16 @@ func (j *judge) busy(g *controllerv1.GuestStatus) *Problem {
 	return p
 }
 
-// absent completes the problem of a guest without a VM.
-func absent(p *Problem, g *controllerv1.GuestStatus) *Problem {
+// describeAbsentGuest completes the problem of a guest without a VM.
+func describeAbsentGuest(p *Problem, g *controllerv1.GuestStatus) *Problem {
 	switch {
 	case g.GetDeleted():
 		p.Detail = "deleted with hlctl, but still in the Spec"
-		p.intend()
+		p.markIntended()
 	case g.GetHost() == "":
 		p.Detail = "no host or address has been assigned yet"
 		p.Severity = Warning
-		p.Fix = hlctl("to see why", "plan")
+		p.Fix = hlctlFix("to see why", "plan")
 	case g.GetUuid() == "":
 		p.Detail = "not created yet"
 		p.Severity = Warning
@@ -285,14 +285,14 @@ func (j *judge) causeOnHost(g *controllerv1.GuestStatus, p *Problem) *Problem {
 	var cause *Problem
 	if off || slices.Contains([]Kind{GuestPaused, GuestHangs, K3sDown}, p.Kind) {
 		for _, s := range storagesOf(g) {
-			cause = cmp.Or(cause, j.find(g.GetHost()+"/"+s, StorageInactive, StorageFull), j.find(s, StorageFull), j.hungOn(g.GetHost(), s))
+			cause = cmp.Or(cause, j.find(g.GetHost()+"/"+s, StorageInactive, StorageFull), j.find(s, StorageFull), j.hungStorageProblem(g.GetHost(), s))
 		}
 	}
 	return cmp.Or(cause, j.downBridge(g))
 }
 
-// risks adds what is wrong inside a guest that still counts as healthy.
-func (j *judge) risks(g *controllerv1.GuestStatus) {
+// judgeRisks adds what is wrong inside a guest that still counts as healthy.
+func (j *judge) judgeRisks(g *controllerv1.GuestStatus) {
 	if g.GetBusy() {
 		return
 	}

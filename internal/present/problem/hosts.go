@@ -26,58 +26,58 @@ func hostSubject(h *homelabv1.HostStatus) Subject {
 // judgeHosts adds the problems of the hosts, and of their bridges and storages.
 func (j *judge) judgeHosts() {
 	for _, h := range j.status.GetHosts() {
-		if p := j.hostState(h); p != nil {
+		if p := j.judgeHostState(h); p != nil {
 			j.ofHost[h.GetName()] = p
 		}
 	}
 
 	for _, h := range j.status.GetHosts() {
-		j.hostUpdate(h)
+		j.judgeHostUpdateOutcome(h)
 		if !Answers(h) {
 			continue
 		}
 		if p := j.find(h.GetName(), PVENoQuorum); p != nil {
 			j.blame(p, j.whyNoPVEQuorum(h))
 		}
-		j.hostSettings(h)
-		j.hostUpdates(h)
-		j.bridges(h)
-		j.storages(h)
+		j.judgeHostSettings(h)
+		j.judgeHostUpdateNeeds(h)
+		j.judgeBridges(h)
+		j.judgeStorages(h)
 	}
 }
 
-// hostState adds the problem of a host that is drained, or not online. It returns nil for any other host.
-func (j *judge) hostState(h *homelabv1.HostStatus) *Problem {
+// judgeHostState adds the problem of a host that is drained, or not online. It returns nil for any other host.
+func (j *judge) judgeHostState(h *homelabv1.HostStatus) *Problem {
 	name := h.GetName()
 	drain := h.GetDrained()
 	switch {
 	case h.GetState() == homelabv1.HostState_HOST_STATE_DISABLED:
 		return nil
 	case h.GetMaintenance().GetOverdue() && !h.GetRemoved():
-		return j.overdue(h)
+		return j.judgeOverdueReboot(h)
 	case drain != nil && j.status.GetRun() != 0 && j.status.GetRun() == h.GetMaintenance().GetRun():
-		return j.maintained(h)
+		return j.judgeMaintenance(h)
 	case drain != nil && !drain.GetBack():
 		p := j.addAdvised(HostDrained, hostSubject(h), "%s is drained", name)
 		p.Since = timeOf(drain.GetSince())
-		p.intend()
+		p.markIntended()
 		return p
 	case h.GetState() != homelabv1.HostState_HOST_STATE_ONLINE:
-		p := j.offline(h)
+		p := j.addOfflineHost(h)
 		p.Since = timeOf(h.GetSince())
 		return p
 	case drain.GetBack():
 		p := j.addAdvised(HostBack, hostSubject(h), "%s has booted after it was drained", name)
 		if slices.ContainsFunc(j.guestsOn[name], (*controllerv1.GuestStatus).GetBusy) {
-			p.intend()
+			p.markIntended()
 		}
 		return p
 	}
 	return nil
 }
 
-// offline adds the problem of a host that is not online.
-func (j *judge) offline(h *homelabv1.HostStatus) *Problem {
+// addOfflineHost adds the problem of a host that is not online.
+func (j *judge) addOfflineHost(h *homelabv1.HostStatus) *Problem {
 	name := h.GetName()
 	obs := h.GetObservation()
 	add := func(kind Kind, fix remediation.Way, title, reason string) *Problem {
@@ -86,16 +86,16 @@ func (j *judge) offline(h *homelabv1.HostStatus) *Problem {
 		return p
 	}
 
-	install := hlctl("to see how to add the host", "help hosts add")
-	replace := hlctl("to issue a new certificate", remediation.AddHost, "root@ADDRESS", "--replace")
+	install := hlctlFix("to see how to add the host", "help hosts add")
+	replace := hlctlFix("to issue a new certificate", remediation.AddHost, "root@ADDRESS", "--replace")
 	if at, err := netip.ParseAddrPort(h.GetAddress()); err == nil {
-		install = hlctl("to install the host agent", "hosts add", "root@"+at.Addr().String())
+		install = hlctlFix("to install the host agent", "hosts add", "root@"+at.Addr().String())
 		replace.Args[0] = install.Args[0]
 	}
 
 	switch state := h.GetState(); {
 	case h.GetRemoved():
-		p := add(HostUnknown, hlctl("to see what happens to its guests", "plan"), "%s was removed, but the last applied Spec still uses it", "")
+		p := add(HostUnknown, hlctlFix("to see what happens to its guests", "plan"), "%s was removed, but the last applied Spec still uses it", "")
 		p.Else = install
 		p.Else.Purpose = "to add it again"
 		return p
@@ -106,21 +106,21 @@ func (j *judge) offline(h *homelabv1.HostStatus) *Problem {
 	case h.GetOtherRoot():
 		return add(AgentOtherRoot, replace, "The host agent on %s has a different root certificate", "the root certificate was probably replaced while the host was unreachable")
 	case state == homelabv1.HostState_HOST_STATE_SILENT && h.GetWebAnswers():
-		return add(HostSilent, onHost(name, "to print the required firewall rule", "hl-agent ports"), "%s is unreachable", "the Proxmox web interface responds, so a firewall may be blocking the host agent's port")
+		return add(HostSilent, hostCommandFix(name, "to print the required firewall rule", "hl-agent ports"), "%s is unreachable", "the Proxmox web interface responds, so a firewall may be blocking the host agent's port")
 	case state == homelabv1.HostState_HOST_STATE_SILENT:
-		return add(HostSilent, hlctl("check the host's power and network, then run", "hosts"), "%s is unreachable", h.GetReason())
+		return add(HostSilent, hlctlFix("check the host's power and network, then run", "hosts"), "%s is unreachable", h.GetReason())
 	case state == homelabv1.HostState_HOST_STATE_AGENT_GONE:
-		return add(AgentGone, onHost(name, "to start it", "systemctl restart hl-agent"), "The host agent on %s is not running", h.GetReason())
+		return add(AgentGone, hostCommandFix(name, "to start it", "systemctl restart hl-agent"), "The host agent on %s is not running", h.GetReason())
 	case !Answers(h):
 		return add(HostUnknown, install, "%s has never connected", h.GetReason())
 	case !fact.IsYes(obs.GetPveCluster()):
-		return add(PVEClusterDown, onHost(name, "to start it", "systemctl restart pve-cluster"), "Proxmox is not working on %s", obs.GetPveCluster().GetReason())
+		return add(PVEClusterDown, hostCommandFix(name, "to start it", "systemctl restart pve-cluster"), "Proxmox is not working on %s", obs.GetPveCluster().GetReason())
 	case fact.IsYes(obs.GetQuorate()):
-		return add(DriverBroken, onHost(name, "to see why", "journalctl -u hl-agent -n 50"), "The host agent on %s cannot manage VMs", cmp.Or(obs.GetDriver().GetReason(), h.GetReason()))
+		return add(DriverBroken, hostCommandFix(name, "to see why", "journalctl -u hl-agent -n 50"), "The host agent on %s cannot manage VMs", cmp.Or(obs.GetDriver().GetReason(), h.GetReason()))
 	case obs.GetPveClusterName() == "": // without corosync, a node knows of no cluster
-		return add(PVENoQuorum, onHost(name, "to start corosync", "systemctl restart corosync"), "Proxmox has no quorum on %s", obs.GetQuorate().GetReason())
+		return add(PVENoQuorum, hostCommandFix(name, "to start corosync", "systemctl restart corosync"), "Proxmox has no quorum on %s", obs.GetQuorate().GetReason())
 	}
-	return add(PVENoQuorum, onHost(name, "power on more hosts. To see which are missing", "pvecm status"), "Proxmox has no quorum on %s", "VMs cannot be started on this host")
+	return add(PVENoQuorum, hostCommandFix(name, "power on more hosts. To see which are missing", "pvecm status"), "Proxmox has no quorum on %s", "VMs cannot be started on this host")
 }
 
 // whyNoPVEQuorum returns the problem of a node that a host's Proxmox cluster misses, or nil.
@@ -137,11 +137,11 @@ func (j *judge) whyNoPVEQuorum(h *homelabv1.HostStatus) *Problem {
 	return nil
 }
 
-// hostSettings adds the problems of a host's clock, CPU, QEMU and firewall.
-func (j *judge) hostSettings(h *homelabv1.HostStatus) {
+// judgeHostSettings adds the problems of a host's clock, CPU, QEMU and firewall.
+func (j *judge) judgeHostSettings(h *homelabv1.HostStatus) {
 	name := h.GetName()
 	if off := (time.Duration(h.GetClockOffsetMs()) * time.Millisecond).Abs(); off > k3s.MaxClockOffset {
-		p := j.add(ClockWrong, hostSubject(h), onHost(name, "to correct it", "systemctl restart chrony"), "The clock of %s is wrong", name)
+		p := j.add(ClockWrong, hostSubject(h), hostCommandFix(name, "to correct it", "systemctl restart chrony"), "The clock of %s is wrong", name)
 		p.Detail = fmt.Sprintf("it is off by %.1f s", off.Seconds())
 	}
 	if h.GetObservation().GetProcessor().GetLacksVirtualization() {
@@ -154,18 +154,18 @@ func (j *judge) hostSettings(h *homelabv1.HostStatus) {
 		p.Detail = "qemu-server before 9.1.18 has Proxmox bug 7627, which probably affects guests with Linux 6.17 or later"
 	}
 	if open := h.GetObservation().GetPortsOpen(); fact.IsNo(open) {
-		p := j.add(PortsClosed, hostSubject(h), onHost(name, "to print the required firewall rule", "hl-agent ports"), "The firewall on %s blocks a port that homelab needs", name)
+		p := j.add(PortsClosed, hostSubject(h), hostCommandFix(name, "to print the required firewall rule", "hl-agent ports"), "The firewall on %s blocks a port that homelab needs", name)
 		p.Detail = evidence(open.GetReason())
 	}
 }
 
-// bridges adds the bridges that are down although a guest uses them.
-func (j *judge) bridges(h *homelabv1.HostStatus) {
+// judgeBridges adds the bridges that are down although a guest uses them.
+func (j *judge) judgeBridges(h *homelabv1.HostStatus) {
 	for _, b := range h.GetObservation().GetBridges() {
 		uses := func(g *controllerv1.GuestStatus) bool { return slices.Contains(bridgesOf(g), b.GetName()) }
 		if fact.IsNo(b.GetUp()) && slices.ContainsFunc(j.guestsOn[h.GetName()], uses) {
 			about := Subject{Type: Bridge, Name: h.GetName() + "/" + b.GetName(), Host: h.GetName()}
-			j.add(BridgeDown, about, onHost(h.GetName(), "to bring it up", "ifup "+b.GetName()), "Bridge %s on %s is down", b.GetName(), h.GetName())
+			j.add(BridgeDown, about, hostCommandFix(h.GetName(), "to bring it up", "ifup "+b.GetName()), "Bridge %s on %s is down", b.GetName(), h.GetName())
 		}
 	}
 }

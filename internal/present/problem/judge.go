@@ -45,7 +45,7 @@ func Of(status *controllerv1.StatusResponse, now time.Time) List {
 	j.label = ""
 	j.judgeBlocks()
 	j.judgeFleet()
-	return j.sorted()
+	return j.sortedProblems()
 }
 
 // judge collects the problems of one status.
@@ -112,8 +112,8 @@ func (j *judge) find(name string, kinds ...Kind) *Problem {
 	return nil
 }
 
-// root returns the problem at the top of p's causes.
-func (j *judge) root(p *Problem) *Problem {
+// rootCause returns the problem at the top of p's causes.
+func (j *judge) rootCause(p *Problem) *Problem {
 	for p.Cause != "" {
 		p = j.byID[p.Cause]
 	}
@@ -123,7 +123,7 @@ func (j *judge) root(p *Problem) *Problem {
 // blame lists p below its cause, which may be nil. It is no more severe than that, and what follows from something
 // intended is intended too.
 func (j *judge) blame(p, cause *Problem) {
-	if cause == nil || p.Cause != "" || j.root(cause) == p {
+	if cause == nil || p.Cause != "" || j.rootCause(cause) == p {
 		return
 	}
 	p.Cause = cause.ID()
@@ -131,16 +131,18 @@ func (j *judge) blame(p, cause *Problem) {
 	p.Intended = cause.Intended
 }
 
-// knownBefore reports whether the controller saw the problem earlier, and did not find it intended.
-func (j *judge) knownBefore(p *Problem) bool { return j.status.GetFirstSeen()[string(p.ID())] != nil }
+// wasKnownBefore reports whether the controller saw the problem earlier, and did not find it intended.
+func (j *judge) wasKnownBefore(p *Problem) bool {
+	return j.status.GetFirstSeen()[string(p.ID())] != nil
+}
 
 // allGuests returns the guests of the Spec, and those that left it.
 func (j *judge) allGuests() []*controllerv1.GuestStatus {
 	return slices.Concat(j.status.GetGuests(), j.status.GetDropped())
 }
 
-// sorted returns the most severe roots first, each followed by the problems below it.
-func (j *judge) sorted() List {
+// sortedProblems returns the most severe roots first, each followed by the problems below it.
+func (j *judge) sortedProblems() List {
 	below := map[ID][]*Problem{}
 	for _, p := range j.all {
 		if p.Since.IsZero() {
@@ -188,8 +190,8 @@ func evidence(reason string, worded ...remediation.Way) string {
 // mostNames is how many names a line lists.
 const mostNames = 4
 
-// count returns a number with its noun: 1 guest, 2 guests.
-func count(n int, noun string) string {
+// countWithNoun returns a number with its noun: 1 guest, 2 guests.
+func countWithNoun(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}

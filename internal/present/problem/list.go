@@ -59,7 +59,7 @@ func (l List) NoQuorum() bool {
 func (l List) Index() (hosts, guests map[string]List) {
 	hosts = map[string]List{}
 	guests = map[string]List{}
-	for _, p := range l.bySeverity() {
+	for _, p := range l.sortedBySeverity() {
 		switch s := p.Subject; {
 		case s.Type == Guest:
 			guests[s.Name] = append(guests[s.Name], p)
@@ -72,10 +72,10 @@ func (l List) Index() (hosts, guests map[string]List) {
 
 // OfCluster returns the problems of the cluster as a whole, the most severe first.
 func (l List) OfCluster() List {
-	return l.Filter(func(p Problem) bool { return p.Subject.Type == Cluster }).bySeverity()
+	return l.Filter(func(p Problem) bool { return p.Subject.Type == Cluster }).sortedBySeverity()
 }
 
-func (l List) bySeverity() List {
+func (l List) sortedBySeverity() List {
 	return slices.SortedStableFunc(slices.Values(l), func(a, b Problem) int { return int(b.Severity - a.Severity) })
 }
 
@@ -88,7 +88,7 @@ type Entry struct {
 
 // Entries returns Roots for a screen: guests that only start, or cannot be checked, share one entry.
 func (l List) Entries() []Entry {
-	return merge(l.Roots(), func(e *Entry) *Problem {
+	return mergeAcrossGuests(l.Roots(), func(e *Entry) *Problem {
 		if len(e.Below) > 0 {
 			return nil
 		}
@@ -113,7 +113,7 @@ func (l List) Roots() []Entry {
 
 	for i := range entries {
 		e := &entries[i]
-		e.Below = merge(e.Below, func(p *Problem) *Problem { return p })
+		e.Below = mergeAcrossGuests(e.Below, func(p *Problem) *Problem { return p })
 		e.dropLaterFixes()
 	}
 	return entries
@@ -139,9 +139,9 @@ var plurals = map[Kind]string{
 	GuestUnknown: " cannot be checked", GuestStarting: " are starting", GuestBusy: " are being changed", GuestAbsent: " have no VM",
 }
 
-// merge replaces the items whose problems differ only in their guest with one item. problemOf returns nil for an item
+// mergeAcrossGuests replaces the items whose problems differ only in their guest with one item. problemOf returns nil for an item
 // that must stay as it is. A merged problem has no subject name.
-func merge[T any](items []T, problemOf func(*T) *Problem) []T {
+func mergeAcrossGuests[T any](items []T, problemOf func(*T) *Problem) []T {
 	type group struct {
 		kind     Kind
 		severity Severity
@@ -196,7 +196,7 @@ func (l List) Headline() Headline {
 	case len(entries) == 1, whole && first.Severity == Critical:
 		return Headline{first.Title, worst}
 	}
-	return Headline{count(len(entries), "problem"), worst}
+	return Headline{countWithNoun(len(entries), "problem"), worst}
 }
 
 // quietHeadline sums up entries of which none is a fault.

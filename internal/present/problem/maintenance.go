@@ -14,10 +14,10 @@ import (
 // mostMissedWindows is how many windows may leave a guest out before that is a problem.
 const mostMissedWindows = 2
 
-// overdue adds the problem of a host that is not back from its reboot in time.
-func (j *judge) overdue(h *homelabv1.HostStatus) *Problem {
+// judgeOverdueReboot adds the problem of a host that is not back from its reboot in time.
+func (j *judge) judgeOverdueReboot(h *homelabv1.HostStatus) *Problem {
 	name := h.GetName()
-	p := j.add(HostOverdue, hostSubject(h), hlctl("check the host's console. When the host is up, run", remediation.Undrain, name), "%s has not come back after its reboot", name)
+	p := j.add(HostOverdue, hostSubject(h), hlctlFix("check the host's console. When the host is up, run", remediation.Undrain, name), "%s has not come back after its reboot", name)
 	if due := timeOf(h.GetMaintenance().GetDueBy()); due.Before(j.now) {
 		p.Since = due
 	}
@@ -25,20 +25,20 @@ func (j *judge) overdue(h *homelabv1.HostStatus) *Problem {
 	if Answers(h) {
 		p.Title = "The reboot of " + name + " did not happen"
 		p.Detail = "the host did not shut down, and its guests are stopped"
-		p.Fix = hlctl("to try again", remediation.RebootHost, name)
-		p.Else = hlctl("to start its guests without a reboot", remediation.Undrain, name)
+		p.Fix = hlctlFix("to try again", remediation.RebootHost, name)
+		p.Else = hlctlFix("to start its guests without a reboot", remediation.Undrain, name)
 	}
 	return p
 }
 
-// maintained adds the remark that a run updates or reboots a drained host. That run ends the drain by itself.
-func (j *judge) maintained(h *homelabv1.HostStatus) *Problem {
+// judgeMaintenance adds the remark that a run updates or reboots a drained host. That run ends the drain by itself.
+func (j *judge) judgeMaintenance(h *homelabv1.HostStatus) *Problem {
 	kind := HostDrained
 	if h.GetDrained().GetBack() {
 		kind = HostBack
 	}
-	p := j.add(kind, hostSubject(h), hlctl("to follow the run", "runs follow"), "%s is being updated or rebooted by run %d", h.GetName(), j.status.GetRun())
-	p.intend()
+	p := j.add(kind, hostSubject(h), hlctlFix("to follow the run", "runs follow"), "%s is being updated or rebooted by run %d", h.GetName(), j.status.GetRun())
+	p.markIntended()
 	return p
 }
 
@@ -62,42 +62,42 @@ func (j *judge) judgeUpdates() {
 		name := g.GetName()
 		m := g.GetMaintenance()
 		cause := cmp.Or(j.ofGuest[name], j.find(name, VerifyFailed))
-		j.updateOutcome(guestSubject(g), m, g.GetLook().GetPackages(), cause)
+		j.judgeUpdateOutcome(guestSubject(g), m, g.GetLook().GetPackages(), cause)
 		if n := m.GetMissedWindows(); n > mostMissedWindows {
-			p := j.add(UpdateLeftOut, guestSubject(g), hlctl("fix the cause, then run", remediation.Update, name), "%s was not updated in the last %d maintenance windows", name, n)
+			p := j.add(UpdateLeftOut, guestSubject(g), hlctlFix("fix the cause, then run", remediation.Update, name), "%s was not updated in the last %d maintenance windows", name, n)
 			p.Detail = evidence(m.GetLeftOut())
 			j.blame(p, cause)
 		}
 	}
 }
 
-// hostUpdate adds what an update has left undone on a host.
-func (j *judge) hostUpdate(h *homelabv1.HostStatus) {
+// judgeHostUpdateOutcome adds what an update has left undone on a host.
+func (j *judge) judgeHostUpdateOutcome(h *homelabv1.HostStatus) {
 	if h.GetSpare() || h.GetState() == homelabv1.HostState_HOST_STATE_DISABLED {
 		return
 	}
 	switch m := h.GetMaintenance(); {
 	case Answers(h):
-		j.updateOutcome(hostSubject(h), m, h.GetObservation().GetPackages(), nil)
+		j.judgeUpdateOutcome(hostSubject(h), m, h.GetObservation().GetPackages(), nil)
 	case m.GetHeld() != "":
-		j.updateOutcome(hostSubject(h), m, nil, j.ofHost[h.GetName()])
+		j.judgeUpdateOutcome(hostSubject(h), m, nil, j.ofHost[h.GetName()])
 	}
 }
 
-// updateOutcome adds a failed update, or a half-finished installation by anybody. cause must be repaired first; it may be nil.
-func (j *judge) updateOutcome(about Subject, m *homelabv1.Maintenance, pk *homelabv1.Packages, cause *Problem) {
+// judgeUpdateOutcome adds a failed update, or a half-finished installation by anybody. cause must be repaired first; it may be nil.
+func (j *judge) judgeUpdateOutcome(about Subject, m *homelabv1.Maintenance, pk *homelabv1.Packages, cause *Problem) {
 	name := about.Name
-	finish := hlctl("to finish the update", remediation.Update, name)
+	finish := hlctlFix("to finish the update", remediation.Update, name)
 	mayInstall := m.GetState() == "installing"
 
 	var p *Problem
 	switch {
 	case m.GetHeld() != "":
-		p = j.add(UpdateFailed, about, hlctl("to retry the update", remediation.Update, name), "The update of %s has failed, so no other machine gets %s", name, m.GetHeld())
+		p = j.add(UpdateFailed, about, hlctlFix("to retry the update", remediation.Update, name), "The update of %s has failed, so no other machine gets %s", name, m.GetHeld())
 		p.Detail = evidence(m.GetFailure())
-		p.Else = hlctl("to unblock these versions anyway", remediation.Update, name, "--despite", j.despiteName(about))
+		p.Else = hlctlFix("to unblock these versions anyway", remediation.Update, name, "--despite", j.despiteName(about))
 		if pk.GetUpdates() == 0 && (pk.GetOldKernel() != "" || pk.GetKernelPinned()) {
-			p.Fix = hlctl("boot the machine with that kernel or wait for a newer kernel, then run", remediation.Update, name)
+			p.Fix = hlctlFix("boot the machine with that kernel or wait for a newer kernel, then run", remediation.Update, name)
 		}
 	case m.GetFailure() != "":
 		p = j.add(UpdateFailed, about, finish, "The update of %s has failed", name)
@@ -116,7 +116,7 @@ func (j *judge) judgeBlocks() {
 	for _, machine := range slices.Sorted(maps.Keys(blocks)) {
 		kind, name, _ := strings.Cut(machine, "/")
 		about := Subject{Type: SubjectType(kind), Name: name}
-		fix := hlctl("to unblock these versions", remediation.Update, "--despite", j.despiteName(about))
+		fix := hlctlFix("to unblock these versions", remediation.Update, "--despite", j.despiteName(about))
 		// This has no effect if the machine has the problem already.
 		p := j.add(UpdateFailed, about, fix, "The update of %s has failed, so no other machine gets %s", name, blocks[machine].GetHeld())
 		p.Detail = "the block remains even if " + name + " is deleted or out of service"

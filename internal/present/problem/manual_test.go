@@ -52,7 +52,7 @@ func unusualDelay(severity Severity, delay time.Duration) string {
 	return " (" + human.Span(delay) + ")"
 }
 
-func TestTheManualHasAllKinds(t *testing.T) {
+func TestManualListsAllKinds(t *testing.T) {
 	text, err := os.ReadFile(manual)
 	if err != nil {
 		t.Fatal(err)

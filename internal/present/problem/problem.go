@@ -105,19 +105,19 @@ func (p Problem) Advice() (texts []string) {
 	return texts
 }
 
-// intend marks a problem as caused by a person or a running step.
-func (p *Problem) intend() {
+// markIntended marks a problem as caused by a person or a running step.
+func (p *Problem) markIntended() {
 	p.Intended = true
 	p.Severity = Info
 }
 
-// hlctl returns a fix that runs no plan.
-func hlctl(purpose string, command remediation.Command, args ...string) remediation.Way {
+// hlctlFix returns a fix that runs no plan.
+func hlctlFix(purpose string, command remediation.Command, args ...string) remediation.Way {
 	return command.To(purpose, args...)
 }
 
-// onHost returns a fix that is typed on a host.
-func onHost(host, purpose, line string) remediation.Way {
+// hostCommandFix returns a fix that is typed on a host.
+func hostCommandFix(host, purpose, line string) remediation.Way {
 	return remediation.OnHost(host, purpose, "%s", line)
 }
 

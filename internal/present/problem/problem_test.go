@@ -41,12 +41,12 @@ func outline(list problem.List) []string {
 	return lines
 }
 
-func degrade(f *fleet, n int, change func(*homelabv1.Observation)) {
+func degradeHost(f *fleet, n int, change func(*homelabv1.Observation)) {
 	f.Host(n).State = homelabv1.HostState_HOST_STATE_DEGRADED
 	change(f.Host(n).GetObservation())
 }
 
-func finding(f *fleet, kind, guest, name, text string) {
+func addFinding(f *fleet, kind, guest, name, text string) {
 	c := f.Status.GetCluster()
 	c.Findings = append(c.Findings, &controllerv1.ClusterFinding{Kind: kind, Guest: guest, Name: name, Text: text, Bad: true})
 }
@@ -81,7 +81,7 @@ var otherStates = []state{
 	{
 		name: "corosync is down",
 		cause: func(f *fleet) {
-			degrade(f, 4, func(o *homelabv1.Observation) {
+			degradeHost(f, 4, func(o *homelabv1.Observation) {
 				o.Quorate = fact.Nof("corosync is not running")
 				o.PveClusterName = ""
 			})
@@ -92,7 +92,7 @@ var otherStates = []state{
 		name: "Proxmox has no quorum without a host that is off",
 		cause: func(f *fleet) {
 			f.HostOff(5)
-			degrade(f, 4, func(o *homelabv1.Observation) {
+			degradeHost(f, 4, func(o *homelabv1.Observation) {
 				o.Quorate = fact.Nof("")
 				o.PveNodes = []*homelabv1.PveNode{{Name: "pve5"}}
 			})
@@ -162,21 +162,21 @@ var otherStates = []state{
 	{
 		name: "a run has not excused an older problem",
 		cause: func(f *fleet) {
-			finding(f, "ghost-node", "", "old", "Node old belongs to no guest of the Spec")
+			addFinding(f, "ghost-node", "", "old", "Node old belongs to no guest of the Spec")
 			f.Seen()
 			f.Run(1)
-			finding(f, "ghost-node", "", "new", "Node new belongs to no guest of the Spec")
+			addFinding(f, "ghost-node", "", "new", "Node new belongs to no guest of the Spec")
 		},
 		headline: "",
 		want:     []string{"ghost-node:old warning: hlctl exec k3s-1 -- sudo k3s kubectl delete node old", "ghost-node:new info intended: hlctl runs follow"},
 	},
 	{
 		name:  "a restore was interrupted",
-		cause: func(f *fleet) { finding(f, "restore", "", "monday", "") }, headline: "",
+		cause: func(f *fleet) { addFinding(f, "restore", "", "monday", "") }, headline: "",
 		want: []string{"restore-unfinished critical: hlctl plan"},
 	},
 	{
-		name: "a restore runs", cause: func(f *fleet) { finding(f, "restore", "", "monday", ""); f.Run() },
+		name: "a restore runs", cause: func(f *fleet) { addFinding(f, "restore", "", "monday", ""); f.Run() },
 		headline: "", want: []string{"restore-unfinished info intended: hlctl runs follow"},
 	},
 	{
@@ -260,7 +260,7 @@ var otherStates = []state{
 	},
 	{
 		name:     "a snapshot is overdue",
-		cause:    func(f *fleet) { finding(f, "snapshot", "", "", "there is no etcd snapshot yet") },
+		cause:    func(f *fleet) { addFinding(f, "snapshot", "", "", "there is no etcd snapshot yet") },
 		headline: "",
 		want: []string{
 			"snapshot-overdue warning: hlctl plan",
@@ -331,7 +331,7 @@ var otherStates = []state{
 	},
 }
 
-func TestTheProblemsOfAFleet(t *testing.T) {
+func TestFleetProblems(t *testing.T) {
 	for _, c := range states {
 		t.Run(c.name, func(t *testing.T) {
 			f := problemtest.Healthy(noon)
@@ -348,7 +348,7 @@ func TestTheProblemsOfAFleet(t *testing.T) {
 	}
 }
 
-func TestAnOutageIsOneEntryWithOneCommand(t *testing.T) {
+func TestOutageIsOneEntryWithOneCommand(t *testing.T) {
 	f := problemtest.Healthy(noon)
 	f.Crash(1, 2)
 	f.Guest(1).Reason += "\nthe log of its console"
@@ -374,7 +374,7 @@ func TestAnOutageIsOneEntryWithOneCommand(t *testing.T) {
 }
 
 // Whatever happens together, the list is a forest in which each problem has a fix.
-func TestAnyCombinationGivesAWholeList(t *testing.T) {
+func TestListIsCompleteForAnyCombination(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := problemtest.Healthy(noon)
 		for _, i := range rapid.SliceOfN(rapid.IntRange(0, len(states)-1), 1, 5).Draw(t, "states") {

@@ -57,28 +57,28 @@ func (j *judge) voters() (v voters) {
 	return v
 }
 
-// explained reports whether all voters that fail are off on purpose, or on their way.
-func (v voters) explained() bool { return len(v.faults) == 0 && len(v.excuses)+len(v.standby) > 0 }
+// areExplained reports whether all voters that fail are off on purpose, or on their way.
+func (v voters) areExplained() bool { return len(v.faults) == 0 && len(v.excuses)+len(v.standby) > 0 }
 
-// beingRepaired reports whether a run works on a voter.
-func (v voters) beingRepaired() bool {
+// isBeingRepaired reports whether a run works on a voter.
+func (v voters) isBeingRepaired() bool {
 	return slices.ContainsFunc(slices.Concat(v.faults, v.excuses), func(p *Problem) bool { return p.Kind == GuestBusy })
 }
 
-// unanswered reports whether the cluster exists, and its API or its etcd does not answer.
-func unanswered(c *controllerv1.ClusterStatus) bool {
+// isClusterUnresponsive reports whether the cluster exists, and its API or its etcd does not answer.
+func isClusterUnresponsive(c *controllerv1.ClusterStatus) bool {
 	return slices.ContainsFunc(c.GetFindings(), func(f *controllerv1.ClusterFinding) bool { return f.GetKind() == "unknown" && f.GetGuest() == "" })
 }
 
-// uncreated reports whether the Spec's cluster does not exist yet.
-func uncreated(c *controllerv1.ClusterStatus) bool {
+// isClusterUncreated reports whether the Spec's cluster does not exist yet.
+func isClusterUncreated(c *controllerv1.ClusterStatus) bool {
 	answers := fact.IsYes(c.GetApi()) || fact.IsYes(c.GetEtcd())
-	return c != nil && !answers && !unanswered(c) && c.GetLost() == ""
+	return c != nil && !answers && !isClusterUnresponsive(c) && c.GetLost() == ""
 }
 
-// outage adds the problem of a cluster that does not work, or that cannot be checked. It returns nil if it works.
-func (j *judge) outage(c *controllerv1.ClusterStatus, v voters) *Problem {
-	silent := unanswered(c)
+// judgeOutage adds the problem of a cluster that does not work, or that cannot be checked. It returns nil if it works.
+func (j *judge) judgeOutage(c *controllerv1.ClusterStatus, v voters) *Problem {
+	silent := isClusterUnresponsive(c)
 	needed := c.GetVoterGuestsNeeded()
 	api := fact.IsYes(c.GetApi())
 	n := c.GetVoterCount()
@@ -98,35 +98,35 @@ func (j *judge) outage(c *controllerv1.ClusterStatus, v voters) *Problem {
 		p = j.addAdvised(ClusterSplit, wholeCluster, "The cluster is split")
 		p.Detail = c.GetSplit()
 	case tooFewRun, tooFewWork, fact.IsNo(c.GetEtcd()), c.GetVoters() > 0 && c.GetMayFail() < 0:
-		p = j.noQuorum(c, v)
+		p = j.addNoQuorum(c, v)
 	case !silent:
 		return nil
 	case !api && len(c.GetUnmanagedServers()) > 0 && n.GetUnseen() > 0:
-		p = j.add(ClusterUnknown, wholeCluster, hlctl("to see why", "k3s logs"), "The state of Kubernetes is unknown")
+		p = j.add(ClusterUnknown, wholeCluster, hlctlFix("to see why", "k3s logs"), "The state of Kubernetes is unknown")
 		p.Detail = fmt.Sprintf("no server of the Spec responds, and %d of the %d servers are outside the Spec (%s)",
 			len(c.GetUnmanagedServers()), n.GetAll(), human.Abbreviate(c.GetUnmanagedServers(), mostNames))
 		j.takeAdvice(p)
 		return p
-	case !api && n.GetUnseen() > 0 && working(n) == 0:
-		p = j.add(ClusterUnknown, wholeCluster, hlctl("to see the hosts", "hosts"), "The state of Kubernetes is unknown")
+	case !api && n.GetUnseen() > 0 && countWorkingVoters(n) == 0:
+		p = j.add(ClusterUnknown, wholeCluster, hlctlFix("to see the hosts", "hosts"), "The state of Kubernetes is unknown")
 		p.Detail = "none of its servers can be checked"
 		if reasons := slices.Concat(v.faults, v.excuses); len(reasons) > 0 {
-			j.blame(p, j.root(reasons[0]))
+			j.blame(p, j.rootCause(reasons[0]))
 		}
 		return p
 	case api:
-		p = j.add(ClusterSilent, wholeCluster, hlctl("to see why", "k3s logs"), "etcd does not respond")
+		p = j.add(ClusterSilent, wholeCluster, hlctlFix("to see why", "k3s logs"), "etcd does not respond")
 		p.Detail = evidence(c.GetEtcd().GetReason())
 	default:
-		p = j.add(ClusterSilent, wholeCluster, hlctl("to see why", "k3s logs"), "Kubernetes does not respond")
+		p = j.add(ClusterSilent, wholeCluster, hlctlFix("to see why", "k3s logs"), "Kubernetes does not respond")
 		p.Detail = evidence(c.GetApi().GetReason())
 		p.Else = lastResort
 		if len(v.faults) > 0 {
 			p.Detail = ""
 			p.Else = p.Fix
-			p.Fix = j.root(v.faults[0]).Fix
+			p.Fix = j.rootCause(v.faults[0]).Fix
 		}
-		if !v.beingRepaired() {
+		if !v.isBeingRepaired() {
 			j.takeAdvice(p)
 		}
 	}
@@ -135,17 +135,17 @@ func (j *judge) outage(c *controllerv1.ClusterStatus, v voters) *Problem {
 	return p
 }
 
-// working returns the voters that are seen, and not known to fail.
-func working(n *controllerv1.VoterCount) int32 {
+// countWorkingVoters returns the voters that are seen, and not known to fail.
+func countWorkingVoters(n *controllerv1.VoterCount) int32 {
 	return n.GetAll() - n.GetOff() - n.GetFailed() - n.GetUnseen()
 }
 
-// noQuorum adds the problem of a cluster with too few working servers.
-func (j *judge) noQuorum(c *controllerv1.ClusterStatus, v voters) *Problem {
-	p := j.add(ClusterDown, wholeCluster, hlctl("to see why the servers cannot reach each other", "k3s logs"), "Kubernetes is down")
+// addNoQuorum adds the problem of a cluster with too few working servers.
+func (j *judge) addNoQuorum(c *controllerv1.ClusterStatus, v voters) *Problem {
+	p := j.add(ClusterDown, wholeCluster, hlctlFix("to see why the servers cannot reach each other", "k3s logs"), "Kubernetes is down")
 	n := c.GetVoterCount()
 	needed := c.GetVoterGuestsNeeded()
-	up := working(n)
+	up := countWorkingVoters(n)
 	switch {
 	case n == nil:
 		p.Detail = "etcd has no quorum"
@@ -158,14 +158,14 @@ func (j *judge) noQuorum(c *controllerv1.ClusterStatus, v voters) *Problem {
 	}
 
 	switch {
-	case !v.beingRepaired() && j.takeAdvice(p):
-	case int(n.GetUnseen()) > len(c.GetUnmanagedServers()) && !v.explained():
-		p.Fix = hlctl("bring the servers' hosts back online. To list the hosts", remediation.Hosts)
+	case !v.isBeingRepaired() && j.takeAdvice(p):
+	case int(n.GetUnseen()) > len(c.GetUnmanagedServers()) && !v.areExplained():
+		p.Fix = hlctlFix("bring the servers' hosts back online. To list the hosts", remediation.Hosts)
 		p.Else = remediation.RestoreSome("if the hosts are permanently lost")
 	case len(v.faults) > 0:
-		p.Fix = j.root(v.faults[0]).Fix
+		p.Fix = j.rootCause(v.faults[0]).Fix
 	case len(v.excuses) > 0:
-		p.Fix = j.root(v.excuses[0]).Fix
+		p.Fix = j.rootCause(v.excuses[0]).Fix
 	default:
 		p.Else = lastResort
 	}
@@ -178,8 +178,8 @@ func (j *judge) explainOutage(p *Problem, v voters) {
 	waits := slices.ContainsFunc(v.excuses, func(e *Problem) bool { return e.Kind == GuestBusy || e.Kind == GuestStarting })
 	switch {
 	case p.Kind == ClusterSplit:
-	case v.explained() && !j.knownBefore(p) && (p.Kind != ClusterLost || waits):
-		p.intend()
+	case v.areExplained() && !j.wasKnownBefore(p) && (p.Kind != ClusterLost || waits):
+		p.markIntended()
 		if waits {
 			p.Fix = v.excuses[0].Fix
 			p.Else = remediation.Way{}
@@ -189,27 +189,27 @@ func (j *judge) explainOutage(p *Problem, v voters) {
 		}
 	default:
 		for _, f := range v.faults {
-			j.blame(j.root(f), p)
+			j.blame(j.rootCause(f), p)
 		}
 	}
 }
 
-func inEtcd(c *controllerv1.ClusterStatus, g *controllerv1.GuestStatus) bool {
+func isEtcdMember(c *controllerv1.ClusterStatus, g *controllerv1.GuestStatus) bool {
 	return slices.ContainsFunc(c.GetMembers(), func(m *controllerv1.MemberStatus) bool {
 		return k3s.EtcdMemberOf(m.GetMember().GetName(), g.GetNodeName())
 	})
 }
 
-// quorumAtRisk adds the problem of a cluster that survives no further failure. A single server never does.
-func (j *judge) quorumAtRisk(c *controllerv1.ClusterStatus, v voters) {
+// judgeQuorumRisk adds the problem of a cluster that survives no further failure. A single server never does.
+func (j *judge) judgeQuorumRisk(c *controllerv1.ClusterStatus, v voters) {
 	if c.GetVoters() < 2 || c.GetMayFail() != 0 {
 		return
 	}
 
-	p := j.add(QuorumAtRisk, wholeCluster, hlctl("to list the etcd members", "k3s members"), "Kubernetes stops if one more server fails")
+	p := j.add(QuorumAtRisk, wholeCluster, hlctlFix("to list the etcd members", "k3s members"), "Kubernetes stops if one more server fails")
 	reasons := slices.Concat(v.faults, v.excuses)
 	for _, g := range j.status.GetGuests() { // a server that has left etcd or has not joined yet, or whose record is lost
-		serves := g.GetRole() == homelabv1.Role_ROLE_SERVER || inEtcd(c, g)
+		serves := g.GetRole() == homelabv1.Role_ROLE_SERVER || isEtcdMember(c, g)
 		if own := j.ofGuest[g.GetName()]; own != nil && serves && !g.GetVoter() {
 			reasons = append(reasons, own)
 		}
@@ -226,6 +226,6 @@ func (j *judge) quorumAtRisk(c *controllerv1.ClusterStatus, v voters) {
 	case len(v.standby) > 0:
 		p.Detail = v.standby[0] + " is stopped, but is still an etcd member"
 		j.takeAdvice(p)
-		p.intend()
+		p.markIntended()
 	}
 }

@@ -82,12 +82,12 @@ func (j *judge) judgeSpec(s *controllerv1.StatusResponse) {
 	j.judgeCluster()
 	j.judgeVolumes()
 	j.judgeUpdates()
-	j.specState(s.GetSpecState())
+	j.judgeSpecState(s.GetSpecState())
 	j.noteWaitingHeal(s.GetSpecState())
-	j.failedGoal(s.GetSpecState())
-	j.window(s.GetSpecState())
-	j.workloads(s.GetSpecState())
-	j.releasedPods(s.GetSpecState())
+	j.judgeFailedGoal(s.GetSpecState())
+	j.judgeWindow(s.GetSpecState())
+	j.judgeWorkloads(s.GetSpecState())
+	j.judgeReleasedPods(s.GetSpecState())
 	j.judgeNodes()
 
 	name := NameAmongSeveral(s)
@@ -113,10 +113,10 @@ func fileOf(s *controllerv1.SpecState) string {
 	return "FILE"
 }
 
-// specState adds what keeps the controller from working on a Spec as usual.
-func (j *judge) specState(s *controllerv1.SpecState) {
+// judgeSpecState adds what keeps the controller from working on a Spec as usual.
+func (j *judge) judgeSpecState(s *controllerv1.SpecState) {
 	if s.GetRecovered() {
-		p := j.add(SpecRecovered, Subject{Type: Fleet}, hlctl("to apply your current file", remediation.Apply, "-f", fileOf(s)), "The Spec was restored from a backup")
+		p := j.add(SpecRecovered, Subject{Type: Fleet}, hlctlFix("to apply your current file", remediation.Apply, "-f", fileOf(s)), "The Spec was restored from a backup")
 		p.Detail = "it may be older than your file, so automatic repair is paused until the next apply"
 		if !s.GetHealWaits() {
 			p.Detail = "it may be older than your file, so no snapshots are deleted until the next apply"
@@ -128,11 +128,11 @@ func (j *judge) specState(s *controllerv1.SpecState) {
 	if goal == nil {
 		return
 	}
-	p := j.add(GoalInterrupted, Subject{Type: Fleet}, hlctl("to follow the run", "runs follow"), "The %s was interrupted, and will resume automatically", goal.GetWhat())
+	p := j.add(GoalInterrupted, Subject{Type: Fleet}, hlctlFix("to follow the run", "runs follow"), "The %s was interrupted, and will resume automatically", goal.GetWhat())
 	p.Since = timeOf(goal.GetSince())
 	if goal.GetWaits() != "" {
 		p.Detail = "waiting: " + evidence(goal.GetWaits(), remediation.EndPause)
-		p.Fix = hlctl("to see its last run", "runs show")
+		p.Fix = hlctlFix("to see its last run", "runs show")
 	}
 
 	if restore := j.find(j.label, RestoreUnfinished); restore != nil && restore.Fix.Command == remediation.Restore {
@@ -147,8 +147,8 @@ func (j *judge) noteWaitingHeal(s *controllerv1.SpecState) {
 	}
 }
 
-// failedGoal adds a goal that has failed. One of a window has its own problem.
-func (j *judge) failedGoal(s *controllerv1.SpecState) {
+// judgeFailedGoal adds a goal that has failed. One of a window has its own problem.
+func (j *judge) judgeFailedGoal(s *controllerv1.SpecState) {
 	goal := s.GetFailedGoal()
 	ways := remediation.Of(goal.GetWaysOut())
 	stoppedWindow := goal.GetRun() != 0 && goal.GetRun() == s.GetWindowStoppedBy()

@@ -7,7 +7,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-func TestTheProblemsOfSeveralClustersAreKeptApart(t *testing.T) {
+func TestProblemsOfSeveralClustersStaySeparate(t *testing.T) {
 	t.Parallel()
 	full := func(name string) *controllerv1.StatusResponse {
 		return &controllerv1.StatusResponse{
@@ -31,7 +31,7 @@ func TestTheProblemsOfSeveralClustersAreKeptApart(t *testing.T) {
 	}
 }
 
-func TestARecoveredSpecIsAppliedFromItsOwnFile(t *testing.T) {
+func TestRecoveredSpecIsAppliedFromItsOwnFile(t *testing.T) {
 	t.Parallel()
 	for file, want := range map[string]string{"staging.yaml": "staging.yaml", "": "homelab.yaml", "<stdin>": "FILE"} {
 		status := &controllerv1.StatusResponse{Fleet: "home", Spec: "staging", SpecState: &controllerv1.SpecState{Recovered: true, File: file}}

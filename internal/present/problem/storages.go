@@ -20,22 +20,22 @@ const (
 	fillingMetadata = 0.8
 )
 
-// storages adds the storages of a host that are inactive or short of space.
-func (j *judge) storages(h *homelabv1.HostStatus) {
+// judgeStorages adds the storages of a host that are inactive or short of space.
+func (j *judge) judgeStorages(h *homelabv1.HostStatus) {
 	var onRoot *Problem
 	for _, s := range h.GetObservation().GetStorages() {
 		switch {
 		case s.GetHangs():
-			j.hung(h, s)
+			j.addHungStorage(h, s)
 		case fact.IsNo(s.GetActive()) && j.hasGuestDisks(h.GetName(), s.GetName()):
 			about := Subject{Type: Storage, Name: h.GetName() + "/" + s.GetName(), Host: h.GetName()}
-			look := onHost(h.GetName(), "to see why", "pvesm status --storage "+s.GetName())
+			look := hostCommandFix(h.GetName(), "to see why", "pvesm status --storage "+s.GetName())
 			p := j.add(StorageInactive, about, look, "Storage %s on %s is not active", s.GetName(), h.GetName())
 			p.Detail = evidence(s.GetActive().GetReason())
 		case space.ShortageOf(s.GetThinPool()).Why != "" && !space.Exhausted(s):
-			j.closedPool(h, s)
+			j.judgeClosedPool(h, s)
 		case !fact.IsNo(s.GetActive()) && fact.IsYes(s.GetSpaceKnown()) && s.GetTotalBytes() > 0:
-			p := j.space(h, s)
+			p := j.judgeFreeSpace(h, s)
 			if s.GetPath() == "/var/lib/vz" {
 				onRoot = p
 			}
@@ -43,7 +43,7 @@ func (j *judge) storages(h *homelabv1.HostStatus) {
 	}
 
 	if used := h.GetObservation().GetRootUsedPercent(); used > space.MaxRootPercent {
-		look := onHost(h.GetName(), "to see what uses the space", "du -xh -d 2 -t 1G /")
+		look := hostCommandFix(h.GetName(), "to see what uses the space", "du -xh -d 2 -t 1G /")
 		p := j.add(RootFull, hostSubject(h), look, "The root file system of %s is %.0f %% full", h.GetName(), used)
 		p.Detail = "homelab cannot make changes on this host"
 		p.Else = j.bestAdvice(p)
@@ -51,8 +51,8 @@ func (j *judge) storages(h *homelabv1.HostStatus) {
 	}
 }
 
-// hung adds a storage whose folder does not answer. It is one problem, however many hosts mount it.
-func (j *judge) hung(h *homelabv1.HostStatus, s *homelabv1.Storage) {
+// addHungStorage adds a storage whose folder does not answer. It is one problem, however many hosts mount it.
+func (j *judge) addHungStorage(h *homelabv1.HostStatus, s *homelabv1.Storage) {
 	name := s.GetName()
 	if j.find(name, StorageHangs) != nil {
 		return
@@ -61,10 +61,10 @@ func (j *judge) hung(h *homelabv1.HostStatus, s *homelabv1.Storage) {
 	hosts := j.hungHosts(name)
 	where := h.GetName()
 	if len(hosts) > 1 {
-		where = count(len(hosts), "host")
+		where = countWithNoun(len(hosts), "host")
 	}
 
-	look := onHost(h.GetName(), "start the file server. To find its address", "grep "+s.GetPath()+" /proc/mounts")
+	look := hostCommandFix(h.GetName(), "start the file server. To find its address", "grep "+s.GetPath()+" /proc/mounts")
 	p := j.add(StorageHangs, Subject{Type: Storage, Name: name, Host: h.GetName()}, look, "Storage %s does not respond on %s", name, where)
 	if !slices.ContainsFunc(hosts, func(host string) bool { return j.hasGuestDisks(host, name) }) {
 		p.Severity = Warning
@@ -82,28 +82,28 @@ func (j *judge) hungHosts(storage string) (hosts []string) {
 	return hosts
 }
 
-// hungOn returns the problem of a storage that does not answer on the host, or nil.
-func (j *judge) hungOn(host, storage string) *Problem {
+// hungStorageProblem returns the problem of a storage that does not answer on the host, or nil.
+func (j *judge) hungStorageProblem(host, storage string) *Problem {
 	if p := j.find(storage, StorageHangs); p != nil && slices.Contains(j.hungHosts(storage), host) {
 		return p
 	}
 	return nil
 }
 
-// closedPool adds a thin pool that has free space, and yet creates no volume.
-func (j *judge) closedPool(h *homelabv1.HostStatus, s *homelabv1.Storage) {
+// judgeClosedPool adds a thin pool that has free space, and yet creates no volume.
+func (j *judge) judgeClosedPool(h *homelabv1.HostStatus, s *homelabv1.Storage) {
 	host := h.GetName()
 	lack := space.ShortageOf(s.GetThinPool())
 	about := Subject{Type: Storage, Name: StorageName(h, s), Host: host}
-	p := j.add(StorageFull, about, onHost(host, lack.Purpose, lack.Command), "Storage %s on %s cannot create volumes", s.GetName(), host)
+	p := j.add(StorageFull, about, hostCommandFix(host, lack.Purpose, lack.Command), "Storage %s on %s cannot create volumes", s.GetName(), host)
 	p.Detail = lack.Why
 	if !lack.StopsWrites || !j.hasGuestDisks(host, s.GetName()) {
 		p.Severity = Warning
 	}
 }
 
-// space adds the problem of a storage that is short of space. It returns nil if there is enough.
-func (j *judge) space(h *homelabv1.HostStatus, s *homelabv1.Storage) *Problem {
+// judgeFreeSpace adds the problem of a storage that is short of space. It returns nil if there is enough.
+func (j *judge) judgeFreeSpace(h *homelabv1.HostStatus, s *homelabv1.Storage) *Problem {
 	host := h.GetName()
 	free := s.GetFreeBytes()
 	total := s.GetTotalBytes()
@@ -118,7 +118,7 @@ func (j *judge) space(h *homelabv1.HostStatus, s *homelabv1.Storage) *Problem {
 		used = slices.ContainsFunc(j.status.GetHosts(), func(h *homelabv1.HostStatus) bool { return j.hasGuestDisks(h.GetName(), s.GetName()) })
 	}
 
-	look := onHost(host, "to see what uses the space", "pvesm list "+s.GetName())
+	look := hostCommandFix(host, "to see what uses the space", "pvesm list "+s.GetName())
 	days, grows := DaysLeft(h, s)
 	var p *Problem
 	switch pool := s.GetThinPool(); {
@@ -129,13 +129,13 @@ func (j *judge) space(h *homelabv1.HostStatus, s *homelabv1.Storage) *Problem {
 			p.Severity = Warning
 		}
 	case pool.GetMetadataPercent() >= fillingMetadata*space.MetadataLimit(pool):
-		p = j.add(StorageFilling, about, onHost(host, "to extend it", space.ExtendMetadata(pool)), "Storage %s is running out of metadata space", name)
+		p = j.add(StorageFilling, about, hostCommandFix(host, "to extend it", space.ExtendMetadata(pool)), "Storage %s is running out of metadata space", name)
 		p.Detail = space.MetadataUse(pool) + "; guests get I/O errors when it runs out"
 		return p
 	case grows && days < 1:
 		p = j.add(StorageFilling, about, look, "Storage %s will be full within a day", name)
 	case grows && (days < fillingDays || free*100 < total*fillingPercent):
-		p = j.add(StorageFilling, about, look, "Storage %s will be full in about %s", name, count(int(days), "day"))
+		p = j.add(StorageFilling, about, look, "Storage %s will be full in about %s", name, countWithNoun(int(days), "day"))
 	case free*100 < total*fillingPercent:
 		p = j.add(StorageFilling, about, look, "Storage %s is nearly full", name)
 	default:

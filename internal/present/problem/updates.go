@@ -12,42 +12,42 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// guestUpdates adds the problems of a guest that has failed its verify commands, or that needs a reboot.
-func (j *judge) guestUpdates(g *controllerv1.GuestStatus) {
+// judgeGuestUpdateNeeds adds the problems of a guest that has failed its verify commands, or that needs a reboot.
+func (j *judge) judgeGuestUpdateNeeds(g *controllerv1.GuestStatus) {
 	if why := g.GetVerifyFailure(); why != "" {
 		j.addAdvised(VerifyFailed, guestSubject(g), "%s has failed its verify commands", g.GetName()).Detail = evidence(why)
 	}
 	switch pk := g.GetLook().GetPackages(); {
 	case pk.GetRebootNeeded() == "", g.GetBusy():
 	case pk.GetBootObstacle() != "": // a plain restart would not check that
-		j.add(RebootNeeded, guestSubject(g), hlctl("to see the next steps", remediation.Update, g.GetName()), "%s needs a reboot", g.GetName()).Detail = evidence(pk.GetBootObstacle())
+		j.add(RebootNeeded, guestSubject(g), hlctlFix("to see the next steps", remediation.Update, g.GetName()), "%s needs a reboot", g.GetName()).Detail = evidence(pk.GetBootObstacle())
 	default:
 		j.addAdvised(RebootNeeded, guestSubject(g), "%s needs a reboot", g.GetName()).Detail = evidence(pk.GetRebootNeeded())
 	}
 }
 
-// hostUpdates adds a host's need of a repository, and of a reboot. A host that no Spec uses is not ours to reboot.
-func (j *judge) hostUpdates(h *homelabv1.HostStatus) {
+// judgeHostUpdateNeeds adds a host's need of a repository, and of a reboot. A host that no Spec uses is not ours to reboot.
+func (j *judge) judgeHostUpdateNeeds(h *homelabv1.HostStatus) {
 	if slices.Contains(h.GetObservation().GetPackages().GetNotOffered(), "pve-manager") && !h.GetSpare() {
-		fix := hlctl("add a repository in Proxmox (Updates, Repositories), then run", remediation.Update, h.GetName())
+		fix := hlctlFix("add a repository in Proxmox (Updates, Repositories), then run", remediation.Update, h.GetName())
 		j.add(NoRepository, hostSubject(h), fix, "%s receives no Proxmox updates", h.GetName()).Detail = "no repository offers pve-manager"
 	}
 	if why := h.GetObservation().GetPackages().GetRebootNeeded(); why != "" && !h.GetSpare() && h.GetDrained() == nil {
-		j.add(RebootNeeded, hostSubject(h), hlctl("to plan the reboot", remediation.RebootHost, h.GetName()), "%s needs a reboot", h.GetName()).Detail = evidence(why)
+		j.add(RebootNeeded, hostSubject(h), hlctlFix("to plan the reboot", remediation.RebootHost, h.GetName()), "%s needs a reboot", h.GetName()).Detail = evidence(why)
 	}
 }
 
-// window adds a window for updates that is no longer used.
-func (j *judge) window(s *controllerv1.SpecState) {
+// judgeWindow adds a window for updates that is no longer used.
+func (j *judge) judgeWindow(s *controllerv1.SpecState) {
 	if run := s.GetWindowStoppedBy(); run != 0 {
-		p := j.add(WindowStopped, Subject{Type: Fleet}, hlctl("to see why", "runs show", fmt.Sprint(run)), "Updates in the maintenance window are suspended")
+		p := j.add(WindowStopped, Subject{Type: Fleet}, hlctlFix("to see why", "runs show", fmt.Sprint(run)), "Updates in the maintenance window are suspended")
 		p.Detail = fmt.Sprintf("run %d has failed", run)
-		p.Else = hlctl("to finish the update and resume automatic updates", remediation.Update)
+		p.Else = hlctlFix("to finish the update and resume automatic updates", remediation.Update)
 	}
 }
 
-// workloads adds the workloads that a run has moved, and that have not come back.
-func (j *judge) workloads(s *controllerv1.SpecState) {
+// judgeWorkloads adds the workloads that a run has moved, and that have not come back.
+func (j *judge) judgeWorkloads(s *controllerv1.SpecState) {
 	for _, missing := range s.GetMissingWorkloads() {
 		id := workload.IDOf(missing.GetWorkload())
 		nodes := strings.Join(missing.GetWorkload().GetNodes(), ", ")
@@ -79,10 +79,10 @@ func PendingUpdates(status *controllerv1.StatusResponse) (string, remediation.Wa
 	var machines []string
 	way := remediation.Update.To("To install")
 	if guests > 0 {
-		machines = append(machines, count(guests, "guest"))
+		machines = append(machines, countWithNoun(guests, "guest"))
 	}
 	if hosts > 0 {
-		machines = append(machines, count(hosts, "host"))
+		machines = append(machines, countWithNoun(hosts, "host"))
 		way.Args = []string{"--hosts"}
 	}
 	if why := status.GetSpecState().GetUpdateObstacle(); why != "" {
@@ -92,7 +92,7 @@ func PendingUpdates(status *controllerv1.StatusResponse) (string, remediation.Wa
 	if packages == 0 {
 		return "", remediation.Way{}
 	}
-	return fmt.Sprintf("%s pending on %s", count(int(packages), "update"), strings.Join(machines, " and ")), way
+	return fmt.Sprintf("%s pending on %s", countWithNoun(int(packages), "update"), strings.Join(machines, " and ")), way
 }
 
 // countInstallable returns the number of updates that hlctl update would install. It refuses a new major release.
@@ -120,5 +120,5 @@ func PendingReleases(status *controllerv1.StatusResponse) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return count(len(names), "major upgrade") + " pending on " + human.Abbreviate(names, 3)
+	return countWithNoun(len(names), "major upgrade") + " pending on " + human.Abbreviate(names, 3)
 }

@@ -20,24 +20,24 @@ func (j *judge) judgeVolumes() {
 	for _, m := range j.status.GetCluster().GetMissingVolumes() {
 		busy := func(g *controllerv1.GuestStatus) bool { return g.GetName() == m.GetGuest() && g.GetBusy() }
 		id := Problem{Kind: VolumeMissing, Subject: Subject{Name: Labelled(j.label, m.GetVolume().GetClaim())}}
-		if j.knownBefore(&id) || !slices.ContainsFunc(j.allGuests(), busy) {
-			j.missingVolume(m)
+		if j.wasKnownBefore(&id) || !slices.ContainsFunc(j.allGuests(), busy) {
+			j.addMissingVolume(m)
 		}
 	}
 	for _, g := range j.status.GetGuests() {
 		if len(g.GetUnclaimed()) > 0 && !g.GetBusy() {
-			j.unclaimed(g)
+			j.judgeUnclaimedFolders(g)
 		}
 		j.addStoppedBackups(g)
 	}
 }
 
-func (j *judge) missingVolume(m *controllerv1.MissingVolume) {
+func (j *judge) addMissingVolume(m *controllerv1.MissingVolume) {
 	v := m.GetVolume()
 	namespace, name, _ := strings.Cut(v.GetClaim(), "/")
 	// Kubernetes keeps a deleted claim while a pod uses it, so kubectl must not wait.
-	giveUp := j.kubectl("to abandon the data, delete the claim and then its pods", fmt.Sprintf("-n %s delete pvc %s --wait=false", namespace, name))
-	p := j.add(VolumeMissing, Subject{Type: Cluster, Name: v.GetClaim()}, refill(m), "Claim %s has lost its volume", v.GetClaim())
+	giveUp := j.kubectlFix("to abandon the data, delete the claim and then its pods", fmt.Sprintf("-n %s delete pvc %s --wait=false", namespace, name))
+	p := j.add(VolumeMissing, Subject{Type: Cluster, Name: v.GetClaim()}, refillFix(m), "Claim %s has lost its volume", v.GetClaim())
 	p.Else = giveUp
 	if way := j.bestAdvice(p); way.Exists() {
 		p.Fix = way
@@ -58,15 +58,15 @@ func (j *judge) missingVolume(m *controllerv1.MissingVolume) {
 	}
 }
 
-// refill is the fix for a missing volume that no disk of ours brings back.
-func refill(m *controllerv1.MissingVolume) remediation.Way {
+// refillFix is the fix for a missing volume that no disk of ours brings back.
+func refillFix(m *controllerv1.MissingVolume) remediation.Way {
 	if m.GetNodeGone() {
 		return remediation.Manual("if you have a backup of the files, restore them into a new claim")
 	}
 	return remediation.Manual("if you have a backup of the files, restore them into that folder")
 }
 
-func (j *judge) unclaimed(g *controllerv1.GuestStatus) {
+func (j *judge) judgeUnclaimedFolders(g *controllerv1.GuestStatus) {
 	var folders []string
 	for _, v := range g.GetUnclaimed() {
 		text := v.GetPath()
@@ -77,7 +77,7 @@ func (j *judge) unclaimed(g *controllerv1.GuestStatus) {
 	}
 
 	use := remediation.Manual("to use the files again, copy them into the folder of a new claim")
-	p := j.add(VolumeUnclaimed, guestSubject(g), use, "%s has the files of %s without a claim", g.GetName(), count(len(folders), "volume"))
+	p := j.add(VolumeUnclaimed, guestSubject(g), use, "%s has the files of %s without a claim", g.GetName(), countWithNoun(len(folders), "volume"))
 	p.Detail = strings.Join(folders, ", ")
 	p.Else = remediation.Manual("the disk is protected from deletion until you remove the files")
 
@@ -107,7 +107,7 @@ func offerRestore(p *Problem, g *controllerv1.GuestStatus) {
 func (j *judge) addStoppedBackups(g *controllerv1.GuestStatus) {
 	for _, v := range g.GetVolumes() {
 		if v.GetStopped() {
-			look := onHost(g.GetHost(), "check the job in Proxmox; to see its last attempt", fmt.Sprintf("cat /var/log/vzdump/qemu-%d.log", g.GetVmid()))
+			look := hostCommandFix(g.GetHost(), "check the job in Proxmox; to see its last attempt", fmt.Sprintf("cat /var/log/vzdump/qemu-%d.log", g.GetVmid()))
 			p := j.add(VMBackupsStopped, guestSubject(g), look, "The backups of %s have stopped", g.GetName())
 			p.Detail = "the last one with " + words.VolumeName(v) + " is from " + words.Backup(v, j.now)
 		}
@@ -131,8 +131,8 @@ func OfCoverage(status *controllerv1.StatusResponse) (all List) {
 		}
 
 		fix := remediation.Manual("unless another tool covers the volumes, add a job for their VMs in Proxmox, under Datacenter > Backup, with a storage on another machine")
-		p := remarkOnCluster(s, VolumesNotCovered, count(total, "volume")+" may not survive the loss of a host", fix)
-		p.Else = hlctl("to see each volume", "volumes")
+		p := remarkOnCluster(s, VolumesNotCovered, countWithNoun(total, "volume")+" may not survive the loss of a host", fix)
+		p.Else = hlctlFix("to see each volume", "volumes")
 		for _, gap := range slices.Sorted(maps.Keys(byGap)) {
 			p.Detail = human.Join("; ", p.Detail, human.Abbreviate(byGap[gap], mostNames)+" ("+gap+")")
 		}

@@ -21,27 +21,27 @@ import (
 // maxForm is the largest size of a form, in bytes.
 const maxForm = 64 << 10
 
-// adminForm parses the form of a request. If that fails or the user is not an admin, it writes the error page and
+// parseAdminForm parses the form of a request. If that fails or the user is not an admin, it writes the error page and
 // returns false.
-func (s *site) adminForm(w http.ResponseWriter, r *http.Request) bool {
+func (s *site) parseAdminForm(w http.ResponseWriter, r *http.Request) bool {
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 	err := r.ParseForm()
 	if !s.Admin {
 		err = errdefs.Errorf(errdefs.ErrDenied, "only admins can make changes")
 	}
 	if err != nil {
-		s.fail(w, r, err)
+		s.showActionError(w, r, err)
 	}
 	return err == nil
 }
 
-func (s *site) fail(w http.ResponseWriter, r *http.Request, err error) {
+func (s *site) showActionError(w http.ResponseWriter, r *http.Request, err error) {
 	s.showError(w, r, "Nothing was done", err)
 }
 
-// apply starts the run of a confirmed plan, and redirects to the run's page.
-func (s *site) apply(w http.ResponseWriter, r *http.Request) {
-	if !s.adminForm(w, r) {
+// handleApply starts the run of a confirmed plan, and redirects to the run's page.
+func (s *site) handleApply(w http.ResponseWriter, r *http.Request) {
+	if !s.parseAdminForm(w, r) {
 		return
 	}
 
@@ -49,19 +49,19 @@ func (s *site) apply(w http.ResponseWriter, r *http.Request) {
 	var offer proposal
 	if err == nil {
 		// The form cannot be trusted to say which names the plan needs. The digest ties this plan to the one that runs.
-		offer, err = s.propose(r.Context(), a)
+		offer, err = s.requestPlan(r.Context(), a)
 	}
 	if err != nil {
-		s.fail(w, r, err)
+		s.showActionError(w, r, err)
 		return
 	}
 
 	if offer.plan.GetDigest() != r.PostForm.Get("digest") {
-		s.showChanged(w, r, a, offer)
+		s.showChangedPlan(w, r, a, offer)
 		return
 	}
 	if names := namesToType(offer.plan); !slices.Equal(names, r.PostForm["typed"]) {
-		s.fail(w, r, errdefs.Errorf(errdefs.ErrRefused, "To confirm this plan, type %s.", cmp.Or(human.Abbreviate(names, 5), "nothing")))
+		s.showActionError(w, r, errdefs.Errorf(errdefs.ErrRefused, "To confirm this plan, type %s.", cmp.Or(human.Abbreviate(names, 5), "nothing")))
 		return
 	}
 
@@ -79,10 +79,10 @@ func (s *site) apply(w http.ResponseWriter, r *http.Request) {
 	s.watch.expire()
 	switch {
 	case err != nil:
-		s.fail(w, r, err)
+		s.showActionError(w, r, err)
 	case changed != nil:
 		offer.plan = changed
-		s.showChanged(w, r, a, offer)
+		s.showChangedPlan(w, r, a, offer)
 	case run == 0:
 		http.Redirect(w, r, "/runs", http.StatusSeeOther)
 	default:
@@ -90,13 +90,13 @@ func (s *site) apply(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// showChanged shows a plan that is not the one that was confirmed.
-func (s *site) showChanged(w http.ResponseWriter, r *http.Request, a selection, offer proposal) {
+// showChangedPlan shows a plan that is not the one that was confirmed.
+func (s *site) showChangedPlan(w http.ResponseWriter, r *http.Request, a selection, offer proposal) {
 	v := newPlanView(a, offer)
 	v.Changed = "Something changed since the plan was made, so nothing was done. Review the updated plan below."
-	f := s.newFrame(s.watch.recent(r.Context()), "plan", v.Name)
+	f := s.newFrame(s.watch.recentReport(r.Context()), "plan", v.Name)
 	f.Content = v
-	s.write(w, r, f, http.StatusConflict)
+	s.writeFrame(w, r, f, http.StatusConflict)
 }
 
 // startRun calls Apply and returns as soon as the run has a number. The run outlives the HTTP request.
@@ -126,14 +126,14 @@ func (s *site) startRun(req *controllerv1.ApplyRequest, spec string) (run int64,
 			return run, nil, nil
 		default:
 			s.started.set(run, stop)
-			go s.keepOpen(stream, run, stop)
+			go s.keepStreamOpen(stream, run, stop)
 			return run, nil, nil
 		}
 	}
 }
 
-// keepOpen keeps the stream of a run open until the run ends. Pages get the events from FollowRun.
-func (s *site) keepOpen(stream controllerv1.ControllerService_ApplyClient, run int64, stop context.CancelFunc) {
+// keepStreamOpen keeps the stream of a run open until the run ends. Pages get the events from FollowRun.
+func (s *site) keepStreamOpen(stream controllerv1.ControllerService_ApplyClient, run int64, stop context.CancelFunc) {
 	defer stop()
 	defer s.started.set(run, nil)
 	for {
@@ -148,7 +148,7 @@ func (s *site) keepOpen(stream controllerv1.ControllerService_ApplyClient, run i
 
 // stopRun stops a goal, or a run that a page started: running steps finish, and no new step starts.
 func (s *site) stopRun(w http.ResponseWriter, r *http.Request) {
-	if !s.adminForm(w, r) {
+	if !s.parseAdminForm(w, r) {
 		return
 	}
 
@@ -161,7 +161,7 @@ func (s *site) stopRun(w http.ResponseWriter, r *http.Request) {
 		err = errdefs.Errorf(errdefs.ErrNotFound, "Run %s was not started here, or has ended.", r.PathValue("run"))
 	}
 	if err != nil {
-		s.fail(w, r, err)
+		s.showActionError(w, r, err)
 		return
 	}
 
@@ -176,17 +176,17 @@ func (s *site) stopGoal(ctx context.Context, id string, run int64) error {
 	return err
 }
 
-func (s *site) pause(w http.ResponseWriter, r *http.Request) {
-	if !s.adminForm(w, r) {
+func (s *site) handlePause(w http.ResponseWriter, r *http.Request) {
+	if !s.parseAdminForm(w, r) {
 		return
 	}
 	_, err := s.Client.Pause(r.Context(), &controllerv1.PauseRequest{Reason: r.PostForm.Get("reason")})
 	s.showResult(w, r, err, "/")
 }
 
-// resume ends a pause, or retries a guest whose repair is suspended.
-func (s *site) resume(w http.ResponseWriter, r *http.Request) {
-	if !s.adminForm(w, r) {
+// handleResume ends a pause, or retries a guest whose repair is suspended.
+func (s *site) handleResume(w http.ResponseWriter, r *http.Request) {
+	if !s.parseAdminForm(w, r) {
 		return
 	}
 	guest := r.PostForm.Get("guest")
@@ -201,7 +201,7 @@ func (s *site) resume(w http.ResponseWriter, r *http.Request) {
 // showResult shows err, or redirects to the page that shows the change.
 func (s *site) showResult(w http.ResponseWriter, r *http.Request, err error, page string) {
 	if err != nil {
-		s.fail(w, r, err)
+		s.showActionError(w, r, err)
 		return
 	}
 	s.watch.expire()

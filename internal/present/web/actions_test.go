@@ -27,16 +27,16 @@ func confirm(t *testing.T, server *httptest.Server, query string, typed ...strin
 }
 
 // The controller asks for no name here, because the guest's policy is recreate.
-func TestAnApplyThatRecreatesOffersAStartAndNeedsTheName(t *testing.T) {
-	f := &fakeController{status: fleetOf(3, 3), plan: recreation()}
+func TestApplyThatRecreatesOffersStartAndNeedsName(t *testing.T) {
+	f := &fakeController{status: fleetOf(3, 3), plan: recreationPlan()}
 	f.plan.ByName = nil
 	f.plan.Decisions = []*homelabv1.Decision{{
 		Guest: "k3s-2", Kind: homelabv1.DecisionKind_DECISION_KIND_RECREATE, Instead: remediation.Messages([]remediation.Way{remediation.Start.To("", "k3s-2")}),
 	}}
-	stop(f.status.Guests[1])
+	stopGuest(f.status.Guests[1])
 	server := pagesOf(t, f, true)
 
-	says(t, get(t, server, "/plan?do=apply", http.StatusOK), "type <strong>k3s-2</strong>", `href="/plan?do=start&amp;guest=k3s-2">Start k3s-2 instead`)
+	wantTexts(t, getPage(t, server, "/plan?do=apply", http.StatusOK), "type <strong>k3s-2</strong>", `href="/plan?do=start&amp;guest=k3s-2">Start k3s-2 instead`)
 	f.wantRefused(t, confirm(t, server, "do=apply"), http.StatusConflict)
 
 	f.plan.Digest = "d2"
@@ -58,14 +58,14 @@ func (*fakeController) ListSnapshots(context.Context, *controllerv1.ListSnapshot
 	return &controllerv1.ListSnapshotsResponse{Snapshots: []*homelabv1.Snapshot{{Name: "monday", Host: "pve1"}, {Name: "monday", Host: "pve2"}}}, nil
 }
 
-func TestARestoreIsAGoalThatNeedsTheNameOfTheSpec(t *testing.T) {
+func TestRestoreIsAGoalAndNeedsSpecName(t *testing.T) {
 	f := &fakeController{status: fleetOf(3, 3), plan: &homelabv1.Plan{Digest: "d1", ByName: []string{"home"}, ForgetsCluster: true, Next: &homelabv1.NextPart{}}}
 	server := pagesOf(t, f, true)
-	says(t, get(t, server, "/snapshots", http.StatusOK), "pve1, pve2", "/plan?do=restore&amp;snapshot=monday")
-	omits(t, get(t, pagesOf(t, f, false), "/snapshots", http.StatusOK), "do=restore")
+	wantTexts(t, getPage(t, server, "/snapshots", http.StatusOK), "pve1, pve2", "/plan?do=restore&amp;snapshot=monday")
+	wantNoTexts(t, getPage(t, pagesOf(t, f, false), "/snapshots", http.StatusOK), "do=restore")
 
 	const query = "do=restore&snapshot=monday"
-	says(t, get(t, server, "/plan?"+query, http.StatusOK), "Phase 1 of 2", "restore snapshot monday, and join", "type <strong>home</strong>")
+	wantTexts(t, getPage(t, server, "/plan?"+query, http.StatusOK), "Phase 1 of 2", "restore snapshot monday, and join", "type <strong>home</strong>")
 	f.wantRefused(t, confirm(t, server, query), http.StatusConflict)
 
 	confirm(t, server, query, "home")
@@ -91,10 +91,10 @@ func TestARestoreIsAGoalThatNeedsTheNameOfTheSpec(t *testing.T) {
 	}
 }
 
-func TestAHostWithoutGuestsCanBeDrained(t *testing.T) {
+func TestHostWithoutGuestsCanBeDrained(t *testing.T) {
 	f := &fakeController{status: fleetOf(4, 3), plan: &homelabv1.Plan{Digest: "d1", Drain: &homelabv1.HostDrain{Host: "pve4"}}}
 	server := pagesOf(t, f, true)
-	says(t, get(t, server, "/plan?do=drain&host=pve4&migrate=on", http.StatusOK), `action="/apply?do=drain&amp;host=pve4&amp;migrate=on"`)
+	wantTexts(t, getPage(t, server, "/plan?do=drain&host=pve4&migrate=on", http.StatusOK), `action="/apply?do=drain&amp;host=pve4&amp;migrate=on"`)
 
 	confirm(t, server, "do=drain&host=pve4&migrate=on")
 	f.wantGoal(t)
@@ -106,7 +106,7 @@ func TestAHostWithoutGuestsCanBeDrained(t *testing.T) {
 		t.Errorf("operation = %v, want migrate as its only option", op)
 	}
 
-	get(t, server, "/plan?do=drain", http.StatusBadRequest)
+	getPage(t, server, "/plan?do=drain", http.StatusBadRequest)
 }
 
 func (f *fakeController) Exec(_ context.Context, req *controllerv1.ExecRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[controllerv1.ExecResponse], error) {
@@ -117,25 +117,25 @@ func (f *fakeController) Exec(_ context.Context, req *controllerv1.ExecRequest, 
 	}}, nil
 }
 
-func TestOnlyAdminsReadLogsAndOnlyWhenTheyAsk(t *testing.T) {
+func TestLogsAreReadOnlyByAdminsOnRequest(t *testing.T) {
 	f := &fakeController{status: fleetOf(3, 3)}
 	admin := pagesOf(t, f, true)
 	viewer := pagesOf(t, f, false)
-	says(t, get(t, admin, "/guests/k3s-1", http.StatusOK), "/guests/k3s-1/logs")
-	omits(t, get(t, viewer, "/guests/k3s-1", http.StatusOK), "/logs")
-	get(t, viewer, "/guests/k3s-1/logs", http.StatusForbidden)
+	wantTexts(t, getPage(t, admin, "/guests/k3s-1", http.StatusOK), "/guests/k3s-1/logs")
+	wantNoTexts(t, getPage(t, viewer, "/guests/k3s-1", http.StatusOK), "/logs")
+	getPage(t, viewer, "/guests/k3s-1/logs", http.StatusForbidden)
 	if f.ran != nil {
 		t.Errorf("ran %v", f.ran)
 	}
-	page := get(t, admin, "/guests/k3s-1/logs?k3s", http.StatusOK)
-	says(t, page, "k3s[8]: again</pre></li><li>", "panic: &lt;b&gt; main.go:1</pre>")
-	omits(t, page, "data-live")
+	page := getPage(t, admin, "/guests/k3s-1/logs?k3s", http.StatusOK)
+	wantTexts(t, page, "k3s[8]: again</pre></li><li>", "panic: &lt;b&gt; main.go:1</pre>")
+	wantNoTexts(t, page, "data-live")
 	if !slices.Contains(f.ran, "--unit=k3s") {
 		t.Errorf("ran %v", f.ran)
 	}
 }
 
-func TestAPlanNamesEachDecisionAsTheTerminalDoes(t *testing.T) {
+func TestPlanNamesDecisionsLikeTheTerminal(t *testing.T) {
 	p := &homelabv1.Plan{Decisions: []*homelabv1.Decision{{Guest: "web", Kind: homelabv1.DecisionKind_DECISION_KIND_UNDO}}}
 	for _, a := range []homelabv1.Action{homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_ATTACH, homelabv1.Action_ACTION_START} {
 		p.Steps = append(p.Steps, &homelabv1.Step{Guest: "web", Action: a})

@@ -15,7 +15,7 @@ type auditRow struct {
 	Count                       int32
 }
 
-func (s *site) audit(r *http.Request, _ *report) (any, error) {
+func (s *site) buildAuditView(r *http.Request, _ *report) (any, error) {
 	resp, err := s.Client.ListAudit(r.Context(), &controllerv1.ListAuditRequest{Limit: 200})
 	if err != nil {
 		return nil, err
@@ -24,7 +24,7 @@ func (s *site) audit(r *http.Request, _ *report) (any, error) {
 	rows := make([]auditRow, 0, len(resp.GetEntries()))
 	for _, e := range resp.GetEntries() {
 		row := auditRow{
-			At: moment(timeOf(e.GetTime()), s.Now()), Who: e.GetWho(), Method: e.GetMethod(), What: strings.TrimSpace(e.GetWhat()),
+			At: formatTime(timeOf(e.GetTime()), s.Now()), Who: e.GetWho(), Method: e.GetMethod(), What: strings.TrimSpace(e.GetWhat()),
 			Text: human.FirstLine(e.GetText()), Count: e.GetCount(), State: state{e.GetResult(), bad},
 		}
 		switch e.GetResult() {

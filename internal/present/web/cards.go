@@ -48,7 +48,7 @@ func (r *report) loadOf(h *homelabv1.HostStatus) (l load) {
 		return l
 	}
 	if o.GetMemoryBytes() > 0 {
-		l.Memory = used(o.GetMemoryUsedBytes(), o.GetMemoryBytes())
+		l.Memory = formatUsage(o.GetMemoryUsedBytes(), o.GetMemoryBytes())
 		l.MemoryPercent = int(100 * o.GetMemoryUsedBytes() / o.GetMemoryBytes())
 	}
 	if o.GetCpuLoad() >= 0 {
@@ -63,7 +63,7 @@ type guestRow struct {
 	State                               state
 }
 
-func (f filter) searching() bool { return f.Query != "" || f.State != "" || f.Host != "" }
+func (f filter) isSearching() bool { return f.Query != "" || f.State != "" || f.Host != "" }
 
 // matches reports whether the search matches a part of the guest's name, host, address, role, VMID or Spec.
 func (f filter) matches(r *report, g *controllerv1.GuestStatus) bool {
@@ -84,9 +84,9 @@ func (f filter) matches(r *report, g *controllerv1.GuestStatus) bool {
 // hostCards groups the guests by host, and counts them in the filter. During a search, it omits hosts without a
 // match.
 func hostCards(r *report, run *runLog, f *filter) []hostCard {
-	searching := f.searching()
+	searching := f.isSearching()
 	guests := r.allGuests()
-	working := workingOn(run)
+	working := runningStepsByGuest(run)
 	f.All = len(guests)
 
 	on := map[string][]guestRow{}
@@ -163,8 +163,8 @@ func guestDetail(g *controllerv1.GuestStatus) string {
 	return strings.Join(parts, ", ")
 }
 
-// workingOn returns the running steps, by guest.
-func workingOn(run *runLog) map[string]*runStep {
+// runningStepsByGuest returns the running steps, by guest.
+func runningStepsByGuest(run *runLog) map[string]*runStep {
 	working := map[string]*runStep{}
 	if run == nil {
 		return working

@@ -18,7 +18,7 @@ type certificateRow struct {
 // certificatesView lists the CAs, and the latest certificate of each subject.
 type certificatesView struct{ Authorities, Holders []certificateRow }
 
-func (s *site) certificates(r *http.Request, fleet *report) (any, error) {
+func (s *site) buildCertificatesView(r *http.Request, fleet *report) (any, error) {
 	resp, err := s.Client.Trust(r.Context(), &controllerv1.TrustRequest{})
 	if err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func newCertificateRows(fleet *report, list []*controllerv1.CertificateStatus, n
 	for _, c := range list {
 		ends := timeOf(c.GetNotAfter())
 		row := certificateRow{Holder: c.GetName(), Role: c.GetRole(), Issuer: c.GetIssuer(), Ends: ends.Local().Format(time.DateOnly), Serial: c.GetSerial()}
-		problems := fleet.named(problem.Certificate, c.GetRole()+"@"+c.GetName())
+		problems := fleet.problemsOfSubject(problem.Certificate, c.GetRole()+"@"+c.GetName())
 		switch {
 		case c.GetRevoked() != nil:
 			row.State = state{"revoked", idle}
@@ -48,7 +48,7 @@ func newCertificateRows(fleet *report, list []*controllerv1.CertificateStatus, n
 			row.State = state{"ended", fleet.stateOf(problems, "", false).Class}
 		default:
 			row.State = fleet.stateOf(problems, "valid", true)
-			row.Left = ago(now, ends)
+			row.Left = formatAgo(now, ends)
 		}
 		rows = append(rows, row)
 	}

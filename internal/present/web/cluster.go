@@ -22,7 +22,7 @@ type clusterView struct {
 	Specs    []string
 	Version  string
 	Quorum   *quorum
-	Members  []memberRow
+	Members  []nodeRow
 	Problems []problemRow
 	Volumes  []volumeRow
 	Reading  string // the age of Volumes; empty if they are current
@@ -30,12 +30,12 @@ type clusterView struct {
 	Etcd     string // the size of its database; empty if it is not known
 }
 
-type memberRow struct {
+type nodeRow struct {
 	Guest, Href, Node, Version, Role string
 	Ready, Etcd                      state
 }
 
-func (s *site) cluster(r *http.Request, fleet *report) (any, error) {
+func (s *site) buildClusterView(r *http.Request, fleet *report) (any, error) {
 	chosen := fleet.ofSpec(r.URL.Query().Get("spec"))
 	v := newClusterView(chosen, s.Admin, s.Now())
 	v.Volumes = volumeRows(chosen.GetCluster().GetVolumes(), s.Now())
@@ -57,13 +57,13 @@ func newClusterView(r *report, admin bool, now time.Time) *clusterView {
 
 	v := &clusterView{Version: c.GetVersion(), Quorum: newQuorum(r), Snapshot: "There is no etcd snapshot yet."}
 	if at := timeOf(c.GetLastSnapshot()); !at.IsZero() {
-		v.Snapshot = fmt.Sprintf("The last etcd snapshot is %s old, on %s.", ago(at, now), cmp.Or(human.Abbreviate(c.GetLastSnapshotOn(), 3), "a removed host"))
+		v.Snapshot = fmt.Sprintf("The last etcd snapshot is %s old, on %s.", formatAgo(at, now), cmp.Or(human.Abbreviate(c.GetLastSnapshotOn(), 3), "a removed host"))
 	}
 	if k3s.UsesSQLite(c) {
 		v.Snapshot = k3s.SQLiteLimits
 	}
 	if space := c.GetEtcdSpace(); space.GetQuotaBytes() > 0 {
-		v.Etcd = used(space.GetBytes(), space.GetQuotaBytes())
+		v.Etcd = formatUsage(space.GetBytes(), space.GetQuotaBytes())
 	}
 
 	nodes := map[string]*homelabv1.Node{}
@@ -80,7 +80,7 @@ func newClusterView(r *report, admin bool, now time.Time) *clusterView {
 		m := members[cmp.Or(guest, node)]
 		delete(nodes, node)
 		delete(members, cmp.Or(guest, node))
-		row := newMemberRow(r, guest, node, n, m.GetMember())
+		row := newNodeRow(r, guest, node, n, m.GetMember())
 		row.Role = role
 		v.Members = append(v.Members, row)
 	}
@@ -105,14 +105,14 @@ func newClusterView(r *report, admin bool, now time.Time) *clusterView {
 	return v
 }
 
-// newMemberRow returns the row of a guest, or of a Node or an etcd member without one. n and m can be nil.
-func newMemberRow(r *report, guest, node string, n *homelabv1.Node, m *homelabv1.EtcdMember) memberRow {
-	row := memberRow{Guest: guest, Node: node, Version: n.GetVersion()}
+// newNodeRow returns the row of a guest, or of a Node or an etcd member without one. n and m can be nil.
+func newNodeRow(r *report, guest, node string, n *homelabv1.Node, m *homelabv1.EtcdMember) nodeRow {
+	row := nodeRow{Guest: guest, Node: node, Version: n.GetVersion()}
 	problems := r.ofGuest[guest]
 	if guest != "" {
 		row.Href = guestPage(guest)
 	} else {
-		problems = r.named(problem.Cluster, problem.Labelled(problem.Label(r.StatusResponse), node))
+		problems = r.problemsOfSubject(problem.Cluster, problem.Labelled(problem.Label(r.StatusResponse), node))
 	}
 
 	// A cell says what Kubernetes or etcd says. If that is not well, it has the colour of the node's problem.

@@ -27,5 +27,5 @@ func Static() http.Handler {
 	if err != nil {
 		panic(err) // the folder is part of the program
 	}
-	return http.StripPrefix("/static/", cached(http.FileServerFS(files)))
+	return http.StripPrefix("/static/", withCacheHeaders(http.FileServerFS(files)))
 }

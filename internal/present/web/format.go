@@ -56,16 +56,16 @@ func timeOf(t *timestamppb.Timestamp) time.Time {
 	return t.AsTime()
 }
 
-// ago formats the time since t; empty for the zero time.
-func ago(t, now time.Time) string {
+// formatAgo formats the time since t; empty for the zero time.
+func formatAgo(t, now time.Time) string {
 	if t.IsZero() {
 		return ""
 	}
 	return human.Span(now.Sub(t))
 }
 
-// moment formats a time, with the day unless it is today.
-func moment(t, now time.Time) string {
+// formatTime formats a time, with the day unless it is today.
+func formatTime(t, now time.Time) string {
 	if t.IsZero() {
 		return ""
 	}
@@ -77,33 +77,33 @@ func moment(t, now time.Time) string {
 	return t.Format("2006-01-02 15:04")
 }
 
-// took formats a duration: 3.4 s, 1:20.
-func took(d time.Duration) string {
+// formatDuration formats a duration: 3.4 s, 1:20.
+func formatDuration(d time.Duration) string {
 	if d < 10*time.Second {
 		return fmt.Sprintf("%.1f s", max(0, d).Seconds())
 	}
 	return human.Clock(d)
 }
 
-// count formats a number with its noun: 1 host, 3 hosts.
-func count(n int, one string) string {
+// countWithNoun formats a number with its noun: 1 host, 3 hosts.
+func countWithNoun(n int, one string) string {
 	if n == 1 {
 		return "1 " + one
 	}
-	return number(n) + " " + one + "s"
+	return formatNumber(n) + " " + one + "s"
 }
 
-// number writes 1000 as 1,000.
-func number(n int) string {
+// formatNumber writes 1000 as 1,000.
+func formatNumber(n int) string {
 	text := strconv.Itoa(n)
 	if n < 1000 {
 		return text
 	}
-	return number(n/1000) + "," + text[len(text)-3:]
+	return formatNumber(n/1000) + "," + text[len(text)-3:]
 }
 
-// used formats a part of a total in the total's unit: 5 of 16 GiB.
-func used(part, of int64) string {
+// formatUsage formats a part of a total in the total's unit: 5 of 16 GiB.
+func formatUsage(part, of int64) string {
 	total := human.Size(of)
 	amount, unit, _ := strings.Cut(human.Size(part), " ")
 	if _, same, _ := strings.Cut(total, " "); unit != same {
@@ -120,8 +120,8 @@ func updatesText(pk *homelabv1.Packages) string {
 	case n == 0:
 		return "none"
 	case pk.GetKernel() != "":
-		return count(n, "package") + ", with kernel " + pk.GetKernel()
+		return countWithNoun(n, "package") + ", with kernel " + pk.GetKernel()
 	default:
-		return count(n, "package")
+		return countWithNoun(n, "package")
 	}
 }

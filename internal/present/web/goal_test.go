@@ -33,10 +33,10 @@ func (g *goalController) StopGoal(_ context.Context, req *controllerv1.StopGoalR
 	return &controllerv1.StopGoalResponse{WasRunning: true}, nil
 }
 
-func TestARenameIsOneGoalThatAPageCanFollowAndStop(t *testing.T) {
+func TestRenameIsOneGoalThatPageCanFollowAndStop(t *testing.T) {
 	rename := &homelabv1.Plan{
 		Steps: []*homelabv1.Step{{Action: homelabv1.Action_ACTION_ADOPT, Guest: "k3s-2", Was: "old"}},
-		Next:  &homelabv1.NextPart{Preview: recreation()},
+		Next:  &homelabv1.NextPart{Preview: recreationPlan()},
 	}
 	g := &goalController{fakeController: &fakeController{status: fleetOf(3, 3), plan: rename}}
 	server := httptest.NewServer(New(t.Context(), Options{Client: g, Admin: true}))
@@ -44,7 +44,7 @@ func TestARenameIsOneGoalThatAPageCanFollowAndStop(t *testing.T) {
 
 	shows := func(path string, texts ...string) {
 		t.Helper()
-		says(t, get(t, server, path, http.StatusOK), texts...)
+		wantTexts(t, getPage(t, server, path, http.StatusOK), texts...)
 	}
 	post := func(path string, form url.Values) {
 		t.Helper()

@@ -26,7 +26,7 @@ type guestView struct {
 	Actions    []link
 	Proxmox    string // the VM's page in Proxmox
 	Facts      []pair
-	Kept       []keptRow
+	Kept       []retainedDiskRow
 	Volumes    []volumeRow
 	// Old is set if the controller does not answer. Then there is no history, and no comparison.
 	Old     bool
@@ -54,8 +54,8 @@ type historyRow struct {
 // difference is a setting that differs from the Spec.
 type difference struct{ Setting, Now, Spec, Cost string }
 
-// keptRow is a system disk that a guest had before.
-type keptRow struct {
+// retainedDiskRow is a system disk that a guest had before.
+type retainedDiskRow struct {
 	Guest, Href, Host, Size, Storage, Until, Held string
 	VMID                                          int32
 	Ways                                          []remediation.Way
@@ -63,20 +63,20 @@ type keptRow struct {
 
 // OffersUndo reports whether the planner accepts an undo, or was not asked. The button only leads to the plan.
 func (v *guestView) OffersUndo() bool {
-	return slices.ContainsFunc(v.Kept, func(k keptRow) bool { return len(k.Ways) == 0 || k.Ways[0].IsPlain(remediation.Undo) })
+	return slices.ContainsFunc(v.Kept, func(k retainedDiskRow) bool { return len(k.Ways) == 0 || k.Ways[0].IsPlain(remediation.Undo) })
 }
 
-func keptRows(r *report, keep func(*homelabv1.KeptDisk) bool, now time.Time) []keptRow {
-	var rows []keptRow
-	for _, k := range r.keptDisks() {
+func retainedDiskRows(r *report, keep func(*homelabv1.KeptDisk) bool, now time.Time) []retainedDiskRow {
+	var rows []retainedDiskRow
+	for _, k := range r.retainedDisks() {
 		if keep(k) {
-			rows = append(rows, keptRow{k.GetGuest(), guestPage(k.GetGuest()), k.GetHost(), human.Size(k.GetSizeBytes()), k.GetStorage(), moment(timeOf(k.GetUntil()), now), k.GetHeld(), k.GetVmid(), remediation.Of(k.GetWaysOut())})
+			rows = append(rows, retainedDiskRow{k.GetGuest(), guestPage(k.GetGuest()), k.GetHost(), human.Size(k.GetSizeBytes()), k.GetStorage(), formatTime(timeOf(k.GetUntil()), now), k.GetHeld(), k.GetVmid(), remediation.Of(k.GetWaysOut())})
 		}
 	}
 	return rows
 }
 
-func (s *site) guest(r *http.Request, fleet *report) (any, error) {
+func (s *site) buildGuestView(r *http.Request, fleet *report) (any, error) {
 	name := r.PathValue("guest")
 	v := newGuestView(fleet, name, s.Admin, s.Now())
 	if fleet.old {
@@ -92,7 +92,7 @@ func (s *site) guest(r *http.Request, fleet *report) (any, error) {
 		return err
 	})
 	g.Go(func() error {
-		offer, notCompared = s.propose(ctx, selection{SpecName: fleet.specOf[name]})
+		offer, notCompared = s.requestPlan(ctx, selection{SpecName: fleet.specOf[name]})
 		return nil // the rest of the page does not need it
 	})
 	if err := g.Wait(); err != nil {
@@ -112,8 +112,8 @@ func (s *site) guest(r *http.Request, fleet *report) (any, error) {
 func newGuestView(r *report, name string, admin bool, now time.Time) *guestView {
 	g := r.guest(name)
 	v := &guestView{
-		Name: name, Host: g.GetHost(), State: r.stateOf(nil, "not in the Spec", false), Old: r.old, Problems: problemRows(r.aboutGuest(name), admin, now),
-		Kept: keptRows(r, func(k *homelabv1.KeptDisk) bool { return k.GetGuest() == name }, now),
+		Name: name, Host: g.GetHost(), State: r.stateOf(nil, "not in the Spec", false), Old: r.old, Problems: problemRows(r.problemsOfGuest(name), admin, now),
+		Kept: retainedDiskRows(r, func(k *homelabv1.KeptDisk) bool { return k.GetGuest() == name }, now),
 	}
 	if g == nil {
 		return v

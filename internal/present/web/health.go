@@ -56,7 +56,7 @@ func newHealthPlot(entries []*controllerv1.WhyEntry, now time.Time) *healthPlot 
 
 	first := timeOf(seen[0].GetTime())
 	whole := max(now.Sub(first), time.Second)
-	p := &healthPlot{From: moment(first, now)}
+	p := &healthPlot{From: formatTime(first, now)}
 	var well, off time.Duration
 	incidents := 0
 	for i, e := range seen {
@@ -78,7 +78,7 @@ func newHealthPlot(entries []*controllerv1.WhyEntry, now time.Time) *healthPlot 
 		x := min(int(1000*from.Sub(first)/whole), 998)
 		p.Parts = append(p.Parts, healthPart{
 			Class: class, X: x, Width: min(max(2, int(1000*to.Sub(from)/whole)), 1000-x),
-			Title: fmt.Sprintf("%s, %s for %s", moment(from, now), human.FirstLine(words.History(e)), human.Span(to.Sub(from))),
+			Title: fmt.Sprintf("%s, %s for %s", formatTime(from, now), human.FirstLine(words.History(e)), human.Span(to.Sub(from))),
 		})
 	}
 
@@ -91,7 +91,7 @@ func newHealthPlot(entries []*controllerv1.WhyEntry, now time.Time) *healthPlot 
 	case 0:
 		p.Text += ", without an incident."
 	default:
-		p.Text += ", with " + count(incidents, "incident") + "."
+		p.Text += ", with " + countWithNoun(incidents, "incident") + "."
 	}
 	return p
 }

@@ -11,7 +11,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-func TestAPlannedStopIsNoIncident(t *testing.T) {
+func TestPlannedStopIsNoIncident(t *testing.T) {
 	now := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 	for seen, want := range map[string]string{
 		"unwell (stopped): stopped on purpose":          "Healthy or off on purpose 100.0 % of the last 2 h, without an incident.",
@@ -28,12 +28,12 @@ func TestAPlannedStopIsNoIncident(t *testing.T) {
 	}
 }
 
-func TestAGuestStoppedOnPurposeIsNotCountedAsUnhealthy(t *testing.T) {
+func TestGuestStoppedOnPurposeIsNotUnhealthy(t *testing.T) {
 	status := fleetOf(3, 3)
 	g := status.GetGuests()[0]
 	g.Health = controllerv1.Health_HEALTH_UNWELL
 	g.Signal = "stopped"
 	g.Power = homelabv1.Power_POWER_STOPPED
 	g.StoppedOnPurpose = true
-	says(t, strings.Join(facts(&report{StatusResponse: status}), ", "), "2 of 2 guests healthy, 1 off on purpose")
+	wantTexts(t, strings.Join(facts(&report{StatusResponse: status}), ", "), "2 of 2 guests healthy, 1 off on purpose")
 }

@@ -41,7 +41,7 @@ type runBar struct {
 	Took            string
 }
 
-func (s *site) home(r *http.Request, fleet *report) (any, error) {
+func (s *site) buildHomeView(r *http.Request, fleet *report) (any, error) {
 	now, _ := s.watch.current()
 	q := r.URL.Query()
 	return newHome(fleet, now.run, filter{Query: strings.TrimSpace(q.Get("q")), State: q.Get("state"), Host: q.Get("host")}, s.Admin, s.Now()), nil
@@ -53,7 +53,7 @@ func newHome(r *report, run *runLog, f filter, admin bool, now time.Time) *homeV
 		if q := newQuorum(one); q != nil {
 			v.Quorums = append(v.Quorums, q)
 		}
-		v.Plans = append(v.Plans, link{Text: strings.TrimSpace("Plan " + one.specName()), Href: forSpec("/plan?do=apply", one.specName())})
+		v.Plans = append(v.Plans, link{Text: strings.TrimSpace("Plan " + one.specName()), Href: withSpecParam("/plan?do=apply", one.specName())})
 	}
 
 	if run != nil && run.record.GetState() == stateRunning && !r.old {
@@ -69,7 +69,7 @@ func newHome(r *report, run *runLog, f filter, admin bool, now time.Time) *homeV
 
 	v.Headline = newSummary(r, now).Headline
 	v.Facts = facts(r)
-	if f.searching() {
+	if f.isSearching() {
 		return v // problems would push the search results off the screen
 	}
 
@@ -94,11 +94,11 @@ func facts(r *report) []string {
 	off := guests["stopped"] + guests["standby"] + guests["disabled"]
 
 	all := []string{
-		fmt.Sprintf("%s of %s online", number(online), count(enabled, "host")),
-		fmt.Sprintf("%s of %s healthy", number(guests["healthy"]), count(len(inSpecs)-off, "guest")),
+		fmt.Sprintf("%s of %s online", formatNumber(online), countWithNoun(enabled, "host")),
+		fmt.Sprintf("%s of %s healthy", formatNumber(guests["healthy"]), countWithNoun(len(inSpecs)-off, "guest")),
 	}
 	if off > 0 {
-		all = append(all, number(off)+" off on purpose")
+		all = append(all, formatNumber(off)+" off on purpose")
 	}
 	if pending, _ := problem.PendingUpdates(r.StatusResponse); pending != "" {
 		all = append(all, pending)
@@ -120,10 +120,10 @@ func countIf[T any](list []T, is func(T) bool) int {
 }
 
 func newRunBar(run *runLog, now time.Time) *runBar {
-	b := &runBar{Run: run.record.GetRun(), By: run.record.GetBy(), Href: fmt.Sprint("/runs/", run.record.GetRun()), Over: run.countEnded(), Total: run.planned()}
-	b.Took = took(now.Sub(timeOf(run.record.GetStarted())).Truncate(time.Second))
+	b := &runBar{Run: run.record.GetRun(), By: run.record.GetBy(), Href: fmt.Sprint("/runs/", run.record.GetRun()), Over: run.countEnded(), Total: run.countPlanned()}
+	b.Took = formatDuration(now.Sub(timeOf(run.record.GetStarted())).Truncate(time.Second))
 	b.Of = max(b.Total, 1)
-	b.Text = fmt.Sprintf("%d of %s done", b.Over, count(b.Total, "step"))
+	b.Text = fmt.Sprintf("%d of %s done", b.Over, countWithNoun(b.Total, "step"))
 	if run.waits != "" {
 		b.Text = run.waits
 	}

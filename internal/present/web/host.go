@@ -33,7 +33,7 @@ type hostView struct {
 	Storages []storageRow
 	Bridges  []bridgeRow
 	Guests   []guestRow
-	Kept     []keptRow
+	Kept     []retainedDiskRow
 	Others   []otherVM
 }
 
@@ -56,7 +56,7 @@ type otherVM struct {
 	Name, Href, Power, Memory string
 }
 
-func (s *site) host(r *http.Request, fleet *report) (any, error) {
+func (s *site) buildHostView(r *http.Request, fleet *report) (any, error) {
 	h := fleet.hosts[r.PathValue("host")]
 	if h == nil {
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "unknown host %s", r.PathValue("host"))
@@ -69,7 +69,7 @@ func newHostView(r *report, h *homelabv1.HostStatus, admin bool, now time.Time) 
 	o := h.GetObservation()
 	v := &hostView{
 		Name: name, State: r.hostState(h), Load: r.loadOf(h), Facts: hostFacts(h), Proxmox: proxmoxPage(h, "node/"+cmp.Or(o.GetNodeName(), name)),
-		Kept: keptRows(r, func(k *homelabv1.KeptDisk) bool { return k.GetHost() == name }, now), Others: otherVMs(r, h),
+		Kept: retainedDiskRows(r, func(k *homelabv1.KeptDisk) bool { return k.GetHost() == name }, now), Others: otherVMs(r, h),
 	}
 
 	concernsHost := func(p problem.Problem) bool {
@@ -82,7 +82,7 @@ func newHostView(r *report, h *homelabv1.HostStatus, admin bool, now time.Time) 
 
 	switch {
 	case !problem.Answers(h):
-		v.LastSeen = moment(timeOf(o.GetAt()), now)
+		v.LastSeen = formatTime(timeOf(o.GetAt()), now)
 	case admin && h.GetDrained() == nil && r.GetFleet() != "": // the problem of a drained host offers the way back
 		v.Actions = []link{planButton("drain", name)}
 	}
@@ -113,7 +113,7 @@ func hostFacts(h *homelabv1.HostStatus) []pair {
 		all = append(all, pair{"CPUs", fmt.Sprint(o.GetCpus())})
 	}
 	if o.GetMemoryBytes() > 0 {
-		all = append(all, pair{"Memory", used(o.GetGuestsMemoryBytes(), o.GetMemoryBytes()) + " allocated to VMs and containers"})
+		all = append(all, pair{"Memory", formatUsage(o.GetGuestsMemoryBytes(), o.GetMemoryBytes()) + " allocated to VMs and containers"})
 	}
 	if problem.Answers(h) && o.GetUptimeSeconds() > 0 {
 		all = append(all, pair{"Uptime", human.Span(time.Duration(o.GetUptimeSeconds()) * time.Second)})
@@ -134,7 +134,7 @@ func (r *report) partState(h *homelabv1.HostStatus, problems problem.List, works
 }
 
 func newStorageRow(r *report, h *homelabv1.HostStatus, s *homelabv1.Storage) storageRow {
-	problems := slices.Concat(r.named(problem.Storage, h.GetName()+"/"+s.GetName()), r.named(problem.Storage, problem.StorageName(h, s)))
+	problems := slices.Concat(r.problemsOfSubject(problem.Storage, h.GetName()+"/"+s.GetName()), r.problemsOfSubject(problem.Storage, problem.StorageName(h, s)))
 	row := storageRow{Name: s.GetName(), Type: s.GetType(), State: r.partState(h, problems, s.GetActive(), "active", "inactive")}
 	if s.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THIN {
 		row.Type += ", thin"
@@ -146,11 +146,11 @@ func newStorageRow(r *report, h *homelabv1.HostStatus, s *homelabv1.Storage) sto
 	total := s.GetTotalBytes()
 	free := s.GetFreeBytes()
 	if fact.IsYes(s.GetSpaceKnown()) && total > 0 {
-		row.Used = used(total-free, total)
+		row.Used = formatUsage(total-free, total)
 		row.Free = human.Size(free)
 		row.Percent = int(100 * (total - free) / total)
 		if days, grows := problem.DaysLeft(h, s); grows {
-			row.Left = "full in about " + count(int(days), "day")
+			row.Left = "full in about " + countWithNoun(int(days), "day")
 			if days == 0 {
 				row.Left = "full within a day"
 			}
@@ -172,7 +172,7 @@ func newBridgeRow(r *report, h *homelabv1.HostStatus, b *homelabv1.Bridge) bridg
 	if b.GetMtu() > 0 {
 		details = append(details, fmt.Sprint("MTU ", b.GetMtu()))
 	}
-	return bridgeRow{b.GetName(), strings.Join(details, ", "), r.partState(h, r.named(problem.Bridge, h.GetName()+"/"+b.GetName()), b.GetUp(), "up", "down")}
+	return bridgeRow{b.GetName(), strings.Join(details, ", "), r.partState(h, r.problemsOfSubject(problem.Bridge, h.GetName()+"/"+b.GetName()), b.GetUp(), "up", "down")}
 }
 
 // otherVMs returns the VMs and containers of a host that are not ours, by VMID.

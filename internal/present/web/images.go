@@ -22,7 +22,7 @@ type imageCopy struct {
 	Percent             int // of a download; 0 for a whole file
 }
 
-func (s *site) images(_ *http.Request, fleet *report) (any, error) {
+func (s *site) buildImagesView(_ *http.Request, fleet *report) (any, error) {
 	return imagesView{fleet.specName(), newImageViews(fleet.GetImages())}, nil
 }
 
@@ -64,7 +64,7 @@ func newImageCopy(f *controllerv1.ImageStatus) imageCopy {
 	if f.GetBytes() > 0 && f.GetDoneBytes() < f.GetBytes() {
 		c.State = state{"partial", info}
 		c.Percent = int(100 * f.GetDoneBytes() / f.GetBytes())
-		c.Note = used(f.GetDoneBytes(), f.GetBytes())
+		c.Note = formatUsage(f.GetDoneBytes(), f.GetBytes())
 		if f.GetActive() {
 			c.State = state{"fetching", busy}
 		}

@@ -24,11 +24,11 @@ type event struct {
 	html []byte
 }
 
-// stream keeps an open page up to date, with server-sent events. Its path is /live followed by the page's path, or
+// streamUpdates keeps an open page up to date, with server-sent events. Its path is /live followed by the page's path, or
 // /live/summary for a page with static content. The summary is sent each second, however long the content takes,
 // because the browser treats a gap in the stream as a lost server.
-func (s *site) stream(w http.ResponseWriter, r *http.Request, p page) {
-	leave := s.watch.join()
+func (s *site) streamUpdates(w http.ResponseWriter, r *http.Request, p page) {
+	leave := s.watch.registerPage()
 	defer leave()
 	ctx, end := context.WithCancel(r.Context())
 	defer context.AfterFunc(s.life, end)()
@@ -38,7 +38,7 @@ func (s *site) stream(w http.ResponseWriter, r *http.Request, p page) {
 
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // a reverse proxy must not hold it back
-	s.watch.recent(ctx)
+	s.watch.recentReport(ctx)
 
 	events := make(chan event)
 	follow := func(name string, render func(now snapshot, at time.Time) ([]byte, error)) {
@@ -49,17 +49,17 @@ func (s *site) stream(w http.ResponseWriter, r *http.Request, p page) {
 	}
 	senders.Go(func() {
 		follow("summary", func(now snapshot, at time.Time) ([]byte, error) {
-			return s.pages.summary(newSummary(now.report(at), at))
+			return s.pages.renderSummary(newSummary(now.report(at), at))
 		})
 	})
 	if p.depends != nil {
-		senders.Go(func() { follow("page", s.contentOf(r.WithContext(ctx), p)) })
+		senders.Go(func() { follow("page", s.contentRenderer(r.WithContext(ctx), p)) })
 	}
 
 	for flush := http.NewResponseController(w); ; {
 		select {
 		case e := <-events:
-			if !send(w, e.name, e.html) || flush.Flush() != nil {
+			if !sendEvent(w, e.name, e.html) || flush.Flush() != nil {
 				return
 			}
 		case <-ctx.Done():
@@ -94,8 +94,8 @@ func (s *site) renderChanges(ctx context.Context, name string, render func(now s
 	}
 }
 
-// contentOf returns a function that renders the content of a page, or returns nil if that has not changed.
-func (s *site) contentOf(r *http.Request, p page) func(now snapshot, at time.Time) ([]byte, error) {
+// contentRenderer returns a function that renders the content of a page, or returns nil if that has not changed.
+func (s *site) contentRenderer(r *http.Request, p page) func(now snapshot, at time.Time) ([]byte, error) {
 	var shown []byte
 	var known string
 	failed := false
@@ -112,14 +112,14 @@ func (s *site) contentOf(r *http.Request, p page) func(now snapshot, at time.Tim
 			return nil, nil
 		}
 
-		f, _ := s.frameOf(r, p, fleet)
+		f, _ := s.buildFrame(r, p, fleet)
 		known = state
 		failed = f.Error != ""
 		if failed && fleet.old && shown != nil {
 			return nil, nil // the banner says why, and the last content is worth more than the error
 		}
 
-		content, err := s.pages.main(f)
+		content, err := s.pages.renderMain(f)
 		if bytes.Equal(content, shown) {
 			return nil, err
 		}
@@ -128,8 +128,8 @@ func (s *site) contentOf(r *http.Request, p page) func(now snapshot, at time.Tim
 	}
 }
 
-// send writes one server-sent event.
-func send(w http.ResponseWriter, name string, data []byte) bool {
+// sendEvent writes one server-sent event.
+func sendEvent(w http.ResponseWriter, name string, data []byte) bool {
 	var out bytes.Buffer
 	fmt.Fprintf(&out, "event: %s\n", name)
 	for line := range bytes.Lines(data) {

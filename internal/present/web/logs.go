@@ -23,8 +23,8 @@ type logLine struct{ At, Text string }
 
 func (v *logsView) title() string { return "Logs of " + v.Guest }
 
-// logs runs journalctl in a guest. The audit log records each such call, so the page does not update itself.
-func (s *site) logs(r *http.Request, fleet *report) (any, error) {
+// buildLogsView runs journalctl in a guest. The audit log records each such call, so the page does not update itself.
+func (s *site) buildLogsView(r *http.Request, fleet *report) (any, error) {
 	if !s.Admin {
 		return nil, errdefs.Errorf(errdefs.ErrDenied, "only admins can read a guest's logs")
 	}

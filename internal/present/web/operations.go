@@ -146,7 +146,7 @@ func (s selection) Back() string {
 	case s.target == ofHost:
 		return hostPage(s.Names[0])
 	}
-	return forSpec("/snapshots", s.SpecName)
+	return withSpecParam("/snapshots", s.SpecName)
 }
 
 func (s selection) text() string {
@@ -162,8 +162,8 @@ type proposal struct {
 	plan    *homelabv1.Plan
 }
 
-// propose asks for the plan of a selection. Only an apply and a restore use Options.Spec, as in hlctl.
-func (s *site) propose(ctx context.Context, a selection) (proposal, error) {
+// requestPlan asks for the plan of a selection. Only an apply and a restore use Options.Spec, as in hlctl.
+func (s *site) requestPlan(ctx context.Context, a selection) (proposal, error) {
 	restores := a.kind == controllerv1.OperationKind_OPERATION_KIND_RESTORE
 	req := &controllerv1.PlanRequest{Operation: a.request(), AllParts: true, NoRestart: restores, ToConfirm: true, SshKeys: s.SSHKeys}
 	var err error
@@ -183,7 +183,7 @@ func (s *site) propose(ctx context.Context, a selection) (proposal, error) {
 	case err != nil || !restores:
 	case !resp.GetCarriesGoals():
 		err = errdefs.Errorf(errdefs.ErrUnsupported, "this controller is too old to run a restore from the dashboard; %v", remediation.Restore.To("type", a.Target()))
-	case !resp.GetPlan().GetForgetsCluster() && !slices.ContainsFunc(resp.GetPlan().GetNotes(), blocks):
+	case !resp.GetPlan().GetForgetsCluster() && !slices.ContainsFunc(resp.GetPlan().GetNotes(), isBlocking):
 		// An interrupted restore has no old cluster left to end, so only its second part runs.
 		req.Operation = nil
 		resp, err = s.Client.Plan(ctx, req)
@@ -197,6 +197,6 @@ func mayBeNamed(text []byte, name string) bool {
 	return sp == nil || sp.Name == name
 }
 
-func blocks(n *homelabv1.Note) bool {
+func isBlocking(n *homelabv1.Note) bool {
 	return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_REFUSED || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_SKIPPED
 }

@@ -56,12 +56,12 @@ type planStep struct {
 	Destroys   bool
 }
 
-func (s *site) plan(r *http.Request, _ *report) (any, error) {
+func (s *site) buildPlanView(r *http.Request, _ *report) (any, error) {
 	a, err := parseSelection(r.URL.Query())
 	if err != nil {
 		return nil, err
 	}
-	p, err := s.propose(r.Context(), a)
+	p, err := s.requestPlan(r.Context(), a)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func (s *site) plan(r *http.Request, _ *report) (any, error) {
 
 func newPlanView(a selection, offer proposal) *planView {
 	p := offer.plan
-	v := &planView{selection: a, Name: a.text(), Action: "/apply?" + a.query().Encode(), Digest: p.GetDigest(), Type: namesToType(p), Instead: gentlerWays(p)}
+	v := &planView{selection: a, Name: a.text(), Action: "/apply?" + a.query().Encode(), Digest: p.GetDigest(), Type: namesToType(p), Instead: alternativesToRecreation(p)}
 	if p.GetSpec() != "" && a.target != ofHost {
 		v.Name += " (" + p.GetSpec() + ")"
 	}
@@ -80,7 +80,7 @@ func newPlanView(a selection, offer proposal) *planView {
 	v.Later = planGroups(later)
 	for _, step := range slices.Concat(p.GetSteps(), later.GetSteps()) {
 		v.Steps++
-		if destroys(step) {
+		if isDestructive(step) {
 			v.Destroys++
 		}
 	}
@@ -151,8 +151,8 @@ func newPlanView(a selection, offer proposal) *planView {
 	return v
 }
 
-// recreated returns the guests that a plan destroys and creates again, in either of its parts.
-func recreated(p *homelabv1.Plan) []string {
+// recreatedGuests returns the guests that a plan destroys and creates again, in either of its parts.
+func recreatedGuests(p *homelabv1.Plan) []string {
 	names := slices.Clone(p.GetNext().GetRecreates())
 	for _, part := range []*homelabv1.Plan{p, p.GetNext().GetPreview()} {
 		for guest, effect := range words.Of(part) {
@@ -171,13 +171,13 @@ func namesForController(p *homelabv1.Plan) []string {
 
 // namesToType returns the names that confirm a plan. A click is easier than a command, so each recreation needs one.
 func namesToType(p *homelabv1.Plan) []string {
-	return sortedSet(slices.Concat(namesForController(p), recreated(p)))
+	return sortedSet(slices.Concat(namesForController(p), recreatedGuests(p)))
 }
 
 func sortedSet(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
 
-// gentlerWays returns the buttons for what the planner offers in place of its recreations.
-func gentlerWays(p *homelabv1.Plan) (links []link) {
+// alternativesToRecreation returns the buttons for what the planner offers in place of its recreations.
+func alternativesToRecreation(p *homelabv1.Plan) (links []link) {
 	for _, d := range p.GetDecisions() {
 		for _, w := range remediation.Of(d.GetInstead()) {
 			if do := operationOf(w.Command); do != "" {
@@ -217,7 +217,7 @@ func planGroups(p *homelabv1.Plan) []planGroup {
 		if lost := action.Losses(step); len(lost) > 0 {
 			text = human.Join("; ", text, "destroys "+strings.Join(lost, ", "))
 		}
-		g.Steps = append(g.Steps, planStep{words.StepName(step), text, destroys(step)})
+		g.Steps = append(g.Steps, planStep{words.StepName(step), text, isDestructive(step)})
 		steps[name] = append(steps[name], step)
 	}
 
@@ -239,6 +239,6 @@ func notesOfOtherSpecs(p *homelabv1.Plan) []*homelabv1.Note {
 	return p.GetNext().GetPreview().GetNotes()
 }
 
-func destroys(s *homelabv1.Step) bool {
+func isDestructive(s *homelabv1.Step) bool {
 	return s.GetDestroys() || action.Of(s.GetAction()).AlwaysDestroys
 }

@@ -33,8 +33,8 @@ func guestPage(name string) string { return "/guests/" + url.PathEscape(name) }
 
 func hostPage(name string) string { return "/hosts/" + url.PathEscape(name) }
 
-// forSpec returns the link to a page that is about one Spec. An empty name changes nothing.
-func forSpec(href, spec string) string {
+// withSpecParam returns the link to a page that is about one Spec. An empty name changes nothing.
+func withSpecParam(href, spec string) string {
 	switch {
 	case spec == "":
 		return href
@@ -61,7 +61,7 @@ func problemRows(list problem.List, admin bool, now time.Time) []problemRow {
 }
 
 func newProblemRow(p problem.Problem, admin bool, now time.Time) problemRow {
-	row := problemRow{Kind: p.Kind, Severity: p.Severity, Class: classOf(p), Title: p.Title, Href: pageOf(p.Subject, p.Spec), Detail: p.Detail, Age: age(p.Since, now)}
+	row := problemRow{Kind: p.Kind, Severity: p.Severity, Class: classOf(p), Title: p.Title, Href: pageOf(p.Subject, p.Spec), Detail: p.Detail, Age: formatAge(p.Since, now)}
 	for _, f := range p.Ways() {
 		fix := fixRow{Way: f.Explained()}
 		if admin {
@@ -72,15 +72,15 @@ func newProblemRow(p problem.Problem, admin bool, now time.Time) problemRow {
 	return row
 }
 
-// age says how long a problem has lasted. It changes only once a minute, so that a page need not be built more often.
-func age(since, now time.Time) string {
+// formatAge says how long a problem has lasted. It changes only once a minute, so that a page need not be built more often.
+func formatAge(since, now time.Time) string {
 	switch {
 	case since.IsZero():
 		return ""
 	case now.Sub(since) < time.Minute:
 		return "just now"
 	}
-	return "for " + ago(since, now)
+	return "for " + formatAgo(since, now)
 }
 
 // pageOf returns the page of a subject; empty if it has none.
@@ -89,7 +89,7 @@ func pageOf(s problem.Subject, spec string) string {
 	case s.Type == problem.Guest && s.Name != "":
 		return guestPage(s.Name)
 	case s.Type == problem.Cluster:
-		return forSpec("/cluster", spec)
+		return withSpecParam("/cluster", spec)
 	case s.Host != "":
 		return hostPage(s.Host)
 	}
@@ -108,13 +108,13 @@ func buttonFor(w remediation.Way) *link {
 	case w.Command == remediation.Resume:
 		return &link{Text: "Resume", Post: "/resume"}
 	case w.Command == remediation.Snapshots:
-		return &link{Text: "Choose a snapshot", Href: forSpec("/snapshots", w.Spec)}
+		return &link{Text: "Choose a snapshot", Href: withSpecParam("/snapshots", w.Spec)}
 	case do == "", len(names) < len(w.Args): // no page has its flags
 		return nil
 	}
 
 	l := planButton(do, names...)
-	l.Href = forSpec(l.Href, w.Spec)
+	l.Href = withSpecParam(l.Href, w.Spec)
 	if len(names) > 1 {
 		l.Text = "Start them"
 	}

@@ -24,8 +24,8 @@ import (
 
 var problemTags = regexp.MustCompile(`data-kind="([^"]+)" data-severity="([^"]+)"`)
 
-// listed returns the problems on a page as KIND SEVERITY.
-func listed(page string) []string {
+// listedProblems returns the problems on a page as KIND SEVERITY.
+func listedProblems(page string) []string {
 	var all []string
 	for _, m := range problemTags.FindAllStringSubmatch(page, -1) {
 		all = append(all, m[1]+" "+m[2])
@@ -33,7 +33,7 @@ func listed(page string) []string {
 	return all
 }
 
-func says(t *testing.T, page string, texts ...string) {
+func wantTexts(t *testing.T, page string, texts ...string) {
 	t.Helper()
 	for _, text := range texts {
 		if !strings.Contains(page, text) {
@@ -42,7 +42,7 @@ func says(t *testing.T, page string, texts ...string) {
 	}
 }
 
-func omits(t *testing.T, page string, texts ...string) {
+func wantNoTexts(t *testing.T, page string, texts ...string) {
 	t.Helper()
 	for _, text := range texts {
 		if strings.Contains(page, text) {
@@ -51,17 +51,17 @@ func omits(t *testing.T, page string, texts ...string) {
 	}
 }
 
-func stop(g *controllerv1.GuestStatus) {
+func stopGuest(g *controllerv1.GuestStatus) {
 	g.Health = controllerv1.Health_HEALTH_UNWELL
 	g.Power = homelabv1.Power_POWER_STOPPED
 	g.Signal = "stopped"
 	g.Reason = "stopped: crashed"
 }
 
-func TestALostQuorumIsOneRedHeadline(t *testing.T) {
+func TestLostQuorumIsOneRedHeadline(t *testing.T) {
 	resp := fleetOf(3, 3)
-	stop(resp.Guests[0])
-	stop(resp.Guests[1])
+	stopGuest(resp.Guests[0])
+	stopGuest(resp.Guests[1])
 	resp.Guests[2].Health = controllerv1.Health_HEALTH_UNKNOWN
 	resp.Guests[2].Reason = "nodes: was cut off"
 	c := resp.GetCluster()
@@ -69,12 +69,12 @@ func TestALostQuorumIsOneRedHeadline(t *testing.T) {
 	c.Etcd = fact.No("was cut off")
 	c.Voters = 0
 	c.HealthyVoters = 0
-	advise(resp, "cluster-down", remediation.Start.To("to start its servers", "k3s-1", "k3s-2"))
+	setAdvice(resp, "cluster-down", remediation.Start.To("to start its servers", "k3s-1", "k3s-2"))
 	server := pagesOf(t, &fakeController{status: resp}, true)
 
-	page := get(t, server, "/", http.StatusOK)
+	page := getPage(t, server, "/", http.StatusOK)
 	want := []string{"cluster-down critical", "guest-stopped critical", "guest-stopped critical", "guest-unknown warning"}
-	if diff := cmp.Diff(want, listed(page)); diff != "" {
+	if diff := cmp.Diff(want, listedProblems(page)); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 
@@ -82,12 +82,12 @@ func TestALostQuorumIsOneRedHeadline(t *testing.T) {
 	if n := strings.Count(content, "Kubernetes is down"); n != 1 {
 		t.Errorf("the headline is there %d times", n)
 	}
-	says(t, content, `<span class="state bad">Kubernetes is down`, `href="/plan?do=start&amp;guest=k3s-1&amp;guest=k3s-2">Start them`)
+	wantTexts(t, content, `<span class="state bad">Kubernetes is down`, `href="/plan?do=start&amp;guest=k3s-1&amp;guest=k3s-2">Start them`)
 
 	for _, path := range []string{"/", "/cluster", "/guests/k3s-3", "/hosts/pve3", "/runs", "/audit"} {
-		page := get(t, server, path, http.StatusOK)
-		says(t, page, "<title>Kubernetes is down - ", "icon-critical.svg")
-		omits(t, page, "state warn", "was cut off")
+		page := getPage(t, server, path, http.StatusOK)
+		wantTexts(t, page, "<title>Kubernetes is down - ", "icon-critical.svg")
+		wantNoTexts(t, page, "state warn", "was cut off")
 	}
 }
 
@@ -101,7 +101,7 @@ func TestEachActionOfAProblemHasAButton(t *testing.T) {
 	}
 }
 
-func TestAHostShowsItsStoragesAndTheVMsOfOthers(t *testing.T) {
+func TestHostPageShowsStoragesAndOtherVMs(t *testing.T) {
 	resp := fleetOf(3, 3)
 	resp.Guests[0].Uuid = "u1"
 	const mac = ":0123456789abcdef0123456789abcdef"
@@ -119,10 +119,10 @@ func TestAHostShowsItsStoragesAndTheVMsOfOthers(t *testing.T) {
 		{Vmid: 300, Name: "a-clone", Uuid: "u2", Mark: "hl1:home:k3s-1:1" + mac},
 		{Vmid: 900, Name: "own-holder", Mark: "hl1:home:holder@k3s-1:1" + mac},
 	}
-	page := get(t, pagesOf(t, &fakeController{status: resp}, true), "/hosts/pve1", http.StatusOK)
-	says(t, page, `data-kind="storage-filling"`, "50 of 100 GiB used", "full in about 5 days", `state warn">storage filling`, "MTU 9000", "5 of 16 GiB memory",
+	page := getPage(t, pagesOf(t, &fakeController{status: resp}, true), "/hosts/pve1", http.StatusOK)
+	wantTexts(t, page, `data-kind="storage-filling"`, "50 of 100 GiB used", "full in about 5 days", `state warn">storage filling`, "MTU 9000", "5 of 16 GiB memory",
 		`id="guest-k3s-1"`, "100 photos", "105 pihole", "300 a-clone", "/plan?do=drain&amp;host=pve1")
-	omits(t, page, "own-vm", "own-holder", "elsewhere", "k3s-2")
+	wantNoTexts(t, page, "own-vm", "own-holder", "elsewhere", "k3s-2")
 }
 
 // failingController answers until it gets an error, or is told to hang.
@@ -157,23 +157,23 @@ func TestOldDataAreNeverCalledHealthy(t *testing.T) {
 					return w.Body.String()
 				}
 
-				says(t, load(t.Context(), "/"), "Everything is healthy", "control plane healthy")
-				since := moment(time.Now(), time.Now())
+				wantTexts(t, load(t.Context(), "/"), "Everything is healthy", "control plane healthy")
+				since := formatTime(time.Now(), time.Now())
 				fail(f)
 
 				open, cancel := context.WithTimeout(t.Context(), oldAfter+2*agesEvery)
 				defer cancel()
 				events := load(open, "/live/")
-				says(t, events[strings.LastIndex(events, "event: summary"):], "data-old", "icon-old.svg")
+				wantTexts(t, events[strings.LastIndex(events, "event: summary"):], "data-old", "icon-old.svg")
 				lastPage, _, _ := strings.Cut(events[strings.LastIndex(events, "event: page"):], "event: summary") // an older summary may follow it
-				omits(t, lastPage, "healthy", "state good")
+				wantNoTexts(t, lastPage, "healthy", "state good")
 
 				for _, path := range []string{"/", "/cluster", "/hosts/pve1", "/guests/k3s-1"} {
 					page := load(t.Context(), path)
-					says(t, page, "<title>The controller does not respond - ", "Last response: "+since, ` old" data-title`, "k3s-1")
+					wantTexts(t, page, "<title>The controller does not respond - ", "Last response: "+since, ` old" data-title`, "k3s-1")
 					_, content, _ := strings.Cut(strings.ReplaceAll(page, "If unhealthy", ""), "<main")
-					omits(t, content, "healthy", "online", "state good")
-					if got := listed(page); !cmp.Equal(got, []string{"controller-silent critical"}) {
+					wantNoTexts(t, content, "healthy", "online", "state good")
+					if got := listedProblems(page); !cmp.Equal(got, []string{"controller-silent critical"}) {
 						t.Errorf("%s lists %v", path, got)
 					}
 				}
@@ -182,7 +182,7 @@ func TestOldDataAreNeverCalledHealthy(t *testing.T) {
 	}
 }
 
-func TestNoButtonGoesOnWithoutAWorkload(t *testing.T) {
+func TestButtonsNeverContinueWithoutAWorkload(t *testing.T) {
 	if button := buttonFor(workload.ToGoOnWithout("home/shop")); button != nil {
 		t.Errorf("button = %+v, want none", button)
 	}

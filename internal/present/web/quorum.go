@@ -40,7 +40,7 @@ func newQuorum(r *report) *quorum {
 	case countsAsVoter(r, r.isUnseen):
 		q.State = state{"partly unknown", idle}
 	case c.GetMayFail() > 0:
-		q.Spare = fmt.Sprintf("%s can fail without losing etcd quorum.", count(int(c.GetMayFail()), "server"))
+		q.Spare = fmt.Sprintf("%s can fail without losing etcd quorum.", countWithNoun(int(c.GetMayFail()), "server"))
 	default:
 		q.State.Word = "one server"
 		q.Spare = "Not highly available. If the server fails, the cluster cannot be changed, but pods on other nodes keep running."

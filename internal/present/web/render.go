@@ -21,8 +21,8 @@ import (
 
 // The limits of the calls for one page: usually, and while the controller does not answer.
 const (
-	viewLimit    = 2 * time.Minute
-	oldViewLimit = 3 * time.Second
+	viewTimeout    = 2 * time.Minute
+	oldViewTimeout = 3 * time.Second
 )
 
 //go:embed pages
@@ -58,8 +58,8 @@ func newRenderer() *renderer {
 	t := template.New("").Funcs(template.FuncMap{
 		"static":  func(name string) string { return "/static/" + name + "?" + version },
 		"version": func() string { return version },
-		"count":   count, "number": number, "firstLine": human.FirstLine,
-		"tab": newTab, "forSpec": forSpec,
+		"count":   countWithNoun, "number": formatNumber, "firstLine": human.FirstLine,
+		"tab": newTab, "forSpec": withSpecParam,
 		"list": func(values ...any) []any { return values },
 		"rest": func(text string) string { _, rest, _ := strings.Cut(text, "\n"); return rest },
 	})
@@ -83,8 +83,8 @@ func staticVersion() string {
 	return hex.EncodeToString(sum.Sum(nil)[:6])
 }
 
-// main renders the content of a page without its frame.
-func (r *renderer) main(f frame) ([]byte, error) {
+// renderMain renders the content of a page without its frame.
+func (r *renderer) renderMain(f frame) ([]byte, error) {
 	var out bytes.Buffer
 	name := f.Page
 	if f.Error != "" {
@@ -94,16 +94,16 @@ func (r *renderer) main(f frame) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// summary renders the part above the content.
-func (r *renderer) summary(s summary) ([]byte, error) {
+// renderSummary renders the part above the content.
+func (r *renderer) renderSummary(s summary) ([]byte, error) {
 	var out bytes.Buffer
 	err := r.all.ExecuteTemplate(&out, "summary", s)
 	return out.Bytes(), err
 }
 
-// whole renders a page with its frame.
-func (r *renderer) whole(f frame) ([]byte, error) {
-	content, err := r.main(f)
+// renderPage renders a page with its frame.
+func (r *renderer) renderPage(f frame) ([]byte, error) {
+	content, err := r.renderMain(f)
 	if err != nil {
 		return nil, err
 	}
@@ -119,13 +119,13 @@ func (s *site) newFrame(fleet *report, name, title string) frame {
 	return frame{Page: name, Title: title, Who: s.Who, Admin: s.Admin, Summary: newSummary(fleet, s.Now())}
 }
 
-// frameOf builds the content of a page, and returns the HTTP status. An error replaces the content.
-func (s *site) frameOf(r *http.Request, p page, fleet *report) (frame, int) {
+// buildFrame builds the content of a page, and returns the HTTP status. An error replaces the content.
+func (s *site) buildFrame(r *http.Request, p page, fleet *report) (frame, int) {
 	f := s.newFrame(fleet, p.name, p.title)
-	limit := viewLimit
+	limit := viewTimeout
 	f.Live = p.depends != nil
 	if fleet.old {
-		limit = oldViewLimit
+		limit = oldViewTimeout
 	}
 
 	ctx, cancel := context.WithTimeout(r.Context(), limit)
@@ -143,16 +143,16 @@ func (s *site) frameOf(r *http.Request, p page, fleet *report) (frame, int) {
 	return f, http.StatusOK
 }
 
-// show writes a page, or only its content if the request has the header X-Content: main.
-func (s *site) show(w http.ResponseWriter, r *http.Request, p page) {
-	f, code := s.frameOf(r, p, s.watch.recent(r.Context()))
-	s.write(w, r, f, code)
+// showPage writes a page, or only its content if the request has the header X-Content: main.
+func (s *site) showPage(w http.ResponseWriter, r *http.Request, p page) {
+	f, code := s.buildFrame(r, p, s.watch.recentReport(r.Context()))
+	s.writeFrame(w, r, f, code)
 }
 
-func (s *site) write(w http.ResponseWriter, r *http.Request, f frame, code int) {
-	render := s.pages.whole
+func (s *site) writeFrame(w http.ResponseWriter, r *http.Request, f frame, code int) {
+	render := s.pages.renderPage
 	if r.Header.Get("X-Content") == "main" {
-		render = s.pages.main
+		render = s.pages.renderMain
 	}
 	page, err := render(f)
 	if err != nil {
@@ -165,14 +165,14 @@ func (s *site) write(w http.ResponseWriter, r *http.Request, f frame, code int) 
 	_, _ = w.Write(page)
 }
 
-func (s *site) notFound(w http.ResponseWriter, r *http.Request) {
+func (s *site) showNotFound(w http.ResponseWriter, r *http.Request) {
 	s.showError(w, r, "Not found", errdefs.Errorf(errdefs.ErrNotFound, "There is no page %s.", r.URL.Path))
 }
 
 func (s *site) showError(w http.ResponseWriter, r *http.Request, title string, err error) {
-	f := s.newFrame(s.watch.recent(r.Context()), "", title)
+	f := s.newFrame(s.watch.recentReport(r.Context()), "", title)
 	f.Error = errorText(err)
-	s.write(w, r, f, httpStatus(err))
+	s.writeFrame(w, r, f, httpStatus(err))
 }
 
 // errorText returns the message of an error without gRPC's prefix.

@@ -69,8 +69,8 @@ func (r *report) allGuests() (all []*controllerv1.GuestStatus) {
 	return all
 }
 
-// keptDisks returns the old system disks of all Specs.
-func (r *report) keptDisks() (all []*homelabv1.KeptDisk) {
+// retainedDisks returns the old system disks of all Specs.
+func (r *report) retainedDisks() (all []*homelabv1.KeptDisk) {
 	for _, s := range problem.Specs(r.StatusResponse) {
 		all = append(all, s.GetKept()...)
 	}
@@ -142,11 +142,11 @@ func (r *report) health(g *controllerv1.GuestStatus) string {
 	return words.Health(g)
 }
 
-func (r *report) aboutGuest(name string) problem.List {
+func (r *report) problemsOfGuest(name string) problem.List {
 	return r.problems.About(func(p problem.Problem) bool { return p.Subject.Type == problem.Guest && p.Subject.Name == name })
 }
 
-// named returns the problems of one subject.
-func (r *report) named(t problem.SubjectType, name string) problem.List {
+// problemsOfSubject returns the problems of one subject.
+func (r *report) problemsOfSubject(t problem.SubjectType, name string) problem.List {
 	return r.problems.Filter(func(p problem.Problem) bool { return p.Subject.Type == t && p.Subject.Name == name })
 }

@@ -24,7 +24,7 @@ type runRow struct {
 	State                           state
 }
 
-func (s *site) runs(r *http.Request, _ *report) (any, error) {
+func (s *site) buildRunsView(r *http.Request, _ *report) (any, error) {
 	resp, err := s.Client.ListRuns(r.Context(), &controllerv1.ListRunsRequest{Limit: 100})
 	if err != nil {
 		return nil, err
@@ -36,11 +36,11 @@ func newRunRows(records []*controllerv1.RunRecord, now time.Time) []runRow {
 	rows := make([]runRow, 0, len(records))
 	for _, rec := range records {
 		row := runRow{
-			Run: rec.GetRun(), Href: fmt.Sprint("/runs/", rec.GetRun()), By: rec.GetBy(), At: moment(timeOf(rec.GetStarted()), now),
+			Run: rec.GetRun(), Href: fmt.Sprint("/runs/", rec.GetRun()), By: rec.GetBy(), At: formatTime(timeOf(rec.GetStarted()), now),
 			State: runState(rec.GetState()), Count: sumText(rec.GetSummary()), What: rec.GetWhat(), Guests: human.Abbreviate(rec.GetGuests(), 3),
 		}
 		if rec.GetEnded() != nil {
-			row.Took = took(rec.GetEnded().AsTime().Sub(timeOf(rec.GetStarted())))
+			row.Took = formatDuration(rec.GetEnded().AsTime().Sub(timeOf(rec.GetStarted())))
 		}
 		rows = append(rows, row)
 	}
@@ -92,7 +92,7 @@ type stepRow struct {
 	Shown                             []runCall // the calls, if the user has opened this step
 }
 
-func (s *site) run(r *http.Request, _ *report) (any, error) {
+func (s *site) buildRunView(r *http.Request, _ *report) (any, error) {
 	n, err := strconv.ParseInt(r.PathValue("run"), 10, 64)
 	if err != nil || n < 1 {
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no run %q", r.PathValue("run"))
@@ -120,12 +120,12 @@ func newRunView(log *runLog, open string, now time.Time) *runView {
 	rec := log.record
 	v := &runView{
 		runRow: newRunRows([]*controllerv1.RunRecord{rec}, now)[0], Running: rec.GetState() == stateRunning, Waits: log.waits,
-		Over: log.countEnded(), Total: log.planned(), Notes: log.notes,
+		Over: log.countEnded(), Total: log.countPlanned(), Notes: log.notes,
 	}
 	v.Of = max(v.Total, 1)
 	begin, end := timeRange(log, now)
 	if v.Running {
-		v.Took = took(now.Sub(timeOf(rec.GetStarted())).Truncate(time.Second))
+		v.Took = formatDuration(now.Sub(timeOf(rec.GetStarted())).Truncate(time.Second))
 	}
 
 	groups := map[string]int{}
@@ -151,7 +151,7 @@ func newRunView(log *runLog, open string, now time.Time) *runView {
 	}
 
 	if slowest != nil && !v.Running && len(log.steps) > 1 {
-		v.Slowest = fmt.Sprintf("%s %s, %s", slowest.name, slowest.about, took(slowest.end.Sub(slowest.start)))
+		v.Slowest = fmt.Sprintf("%s %s, %s", slowest.name, slowest.about, formatDuration(slowest.end.Sub(slowest.start)))
 	}
 	return v
 }
@@ -193,9 +193,9 @@ func newStepRow(s runStep, begin, end, now time.Time, run int64, open string) st
 		row.State.Word = s.phase
 	}
 	if s.state != stateSkipped {
-		row.Took = took(until.Sub(s.start))
+		row.Took = formatDuration(until.Sub(s.start))
 		if s.state == stateRunning {
-			row.Took = took(until.Sub(s.start).Truncate(time.Second))
+			row.Took = formatDuration(until.Sub(s.start).Truncate(time.Second))
 		}
 	}
 

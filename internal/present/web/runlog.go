@@ -89,36 +89,36 @@ func (l *runLog) add(part *controllerv1.FollowRunResponse) {
 			l.notes = append(l.notes, runNote{kind, cmp.Or(e.GetGuest(), e.GetHost()), e.GetText()})
 		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
-		s := l.step(e)
+		s := l.ensureStep(e)
 		s.state = stateRunning
 		s.start = timeOf(e.GetTime())
 		s.title = human.FirstLine(e.GetText())
 		s.end = time.Time{}
 	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:
-		s := l.step(e)
+		s := l.ensureStep(e)
 		s.phase = e.GetPhase()
 		s.text = human.FirstLine(e.GetText())
 	case homelabv1.EventKind_EVENT_KIND_STEP_DONE:
-		l.ended(e, stateDone)
+		l.endStep(e, stateDone)
 	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
-		l.ended(e, stateFailed)
+		l.endStep(e, stateFailed)
 	case homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
 		if e.GetNote() == action.Needless {
 			l.total--
 		} else {
-			l.ended(e, stateSkipped)
+			l.endStep(e, stateSkipped)
 		}
 	case homelabv1.EventKind_EVENT_KIND_CALL:
-		s := l.step(e)
+		s := l.ensureStep(e)
 		c := e.GetCall()
 		line := sh.Typed(append([]string{c.GetProgram()}, c.GetArgs()...))
-		s.calls = append(s.calls, runCall{line, took(c.GetTook().AsDuration()), c.GetExit(), c.GetError()})
+		s.calls = append(s.calls, runCall{line, formatDuration(c.GetTook().AsDuration()), c.GetExit(), c.GetError()})
 	default:
 	}
 }
 
-func (l *runLog) ended(e *homelabv1.Event, state string) {
-	s := l.step(e)
+func (l *runLog) endStep(e *homelabv1.Event, state string) {
+	s := l.ensureStep(e)
 	s.state = state
 	s.end = timeOf(e.GetTime())
 	s.text = e.GetText()
@@ -128,8 +128,8 @@ func (l *runLog) ended(e *homelabv1.Event, state string) {
 	}
 }
 
-// step returns the step of an event, and adds it if it is new. A step's id is verb/host/guest or verb/host/image.
-func (l *runLog) step(e *homelabv1.Event) *runStep {
+// ensureStep returns the step of an event, and adds it if it is new. A step's id is verb/host/guest or verb/host/image.
+func (l *runLog) ensureStep(e *homelabv1.Event) *runStep {
 	i, ok := l.index[e.GetStep()]
 	if !ok {
 		i = len(l.steps)
@@ -160,8 +160,8 @@ func (l *runLog) countEnded() int {
 	return n
 }
 
-// planned returns the number of steps in the plan, as far as it is known.
-func (l *runLog) planned() int {
+// countPlanned returns the number of steps in the plan, as far as it is known.
+func (l *runLog) countPlanned() int {
 	begun := 0
 	for _, s := range l.steps {
 		if s.state != "" {
@@ -174,11 +174,11 @@ func (l *runLog) planned() int {
 // readRun reads the events of a run so far.
 func readRun(ctx context.Context, client controllerv1.ControllerServiceClient, run int64) (*runLog, error) {
 	log := newRunLog()
-	return log, eachEvent(ctx, client, run, false, log.add)
+	return log, forEachEvent(ctx, client, run, false, log.add)
 }
 
-// eachEvent calls take with each event of a run, and then with its record.
-func eachEvent(ctx context.Context, client controllerv1.ControllerServiceClient, run int64, follow bool, take func(*controllerv1.FollowRunResponse)) error {
+// forEachEvent calls take with each event of a run, and then with its record.
+func forEachEvent(ctx context.Context, client controllerv1.ControllerServiceClient, run int64, follow bool, take func(*controllerv1.FollowRunResponse)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := client.FollowRun(ctx, &controllerv1.FollowRunRequest{Run: run, Follow: follow})

@@ -22,8 +22,8 @@ func Secure(next http.Handler) http.Handler {
 	return http.NewCrossOriginProtection().Handler(inner)
 }
 
-// cached lets the browser cache static files. A new version has other URLs.
-func cached(next http.Handler) http.Handler {
+// withCacheHeaders lets the browser cache static files. A new version has other URLs.
+func withCacheHeaders(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "private, max-age=31536000, immutable")
 		next.ServeHTTP(w, r)

@@ -26,7 +26,7 @@ type snapshotRow struct {
 	Restore                                         link
 }
 
-func (s *site) snapshots(r *http.Request, fleet *report) (any, error) {
+func (s *site) buildSnapshotsView(r *http.Request, fleet *report) (any, error) {
 	resp, err := s.Client.ListSnapshots(r.Context(), &controllerv1.ListSnapshotsRequest{})
 	if err != nil {
 		return nil, err
@@ -38,10 +38,10 @@ func (s *site) snapshots(r *http.Request, fleet *report) (any, error) {
 		at := timeOf(snap.GetAt())
 		restore := planButton("restore", snap.GetName())
 		if v.Spec != "" { // a snapshot goes back into the Spec that has its cluster
-			restore.Href = forSpec(restore.Href, cmp.Or(resp.GetSpecs()[snap.GetCluster()], v.Spec))
+			restore.Href = withSpecParam(restore.Href, cmp.Or(resp.GetSpecs()[snap.GetCluster()], v.Spec))
 		}
 		v.Snapshots = append(v.Snapshots, snapshotRow{
-			Name: snap.GetName(), Hosts: strings.Join(snap.Hosts, ", "), Taken: moment(at, s.Now()), Age: ago(at, s.Now()), Size: human.Size(snap.GetBytes()),
+			Name: snap.GetName(), Hosts: strings.Join(snap.Hosts, ", "), Taken: formatTime(at, s.Now()), Age: formatAgo(at, s.Now()), Size: human.Size(snap.GetBytes()),
 			Version: snap.GetK3SVersion(), Cluster: snap.Label, Restore: restore,
 		})
 	}

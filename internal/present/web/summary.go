@@ -27,7 +27,7 @@ func newSummary(r *report, now time.Time) summary {
 	if r.old {
 		row := newProblemRow(r.problems[0], false, now)
 		s.Old = &row
-		s.Since = moment(r.problems[0].Since, now)
+		s.Since = formatTime(r.problems[0].Since, now)
 		s.Icon = "icon-old.svg"
 	}
 	return s

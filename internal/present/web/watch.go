@@ -22,12 +22,12 @@ const (
 	statusMaxAge = 5 * time.Second
 	// recheckEvery is how often guests are checked from inside while there is a problem, to see when it ends.
 	recheckEvery = 5 * time.Second
-	// statusLimit is the timeout of one Status call. The controller gives up on hosts that hang before that.
-	statusLimit = time.Minute
+	// statusTimeout is the timeout of one Status call. The controller gives up on hosts that hang before that.
+	statusTimeout = time.Minute
 	// oldAfter is the age from which a status is old. A host that hangs delays a status by only a few seconds.
 	oldAfter = 15 * time.Second
-	// pagePatience is how long a new page waits for a status.
-	pagePatience = 8 * time.Second
+	// pageTimeout is how long a new page waits for a status.
+	pageTimeout = 8 * time.Second
 )
 
 // snapshot is the current state, which all open pages share. Its contents are never modified.
@@ -57,16 +57,16 @@ func (n snapshot) report(at time.Time) *report {
 
 func (n snapshot) version() string { return fmt.Sprint(n.seq) }
 
-// ofRuns returns a value that changes when a run starts or ends.
-func (n snapshot) ofRuns() string {
+// runsVersion returns a value that changes when a run starts or ends.
+func (n snapshot) runsVersion() string {
 	if n.run == nil {
 		return ""
 	}
 	return fmt.Sprint(n.run.record.GetRun(), n.run.record.GetState())
 }
 
-// ofRun returns a value that changes with each event of a run, and each second while the run lasts.
-func (n snapshot) ofRun(run string, at time.Time) string {
+// runVersion returns a value that changes with each event of a run, and each second while the run lasts.
+func (n snapshot) runVersion(run string, at time.Time) string {
 	if n.run == nil || fmt.Sprint(n.run.record.GetRun()) != run {
 		return ""
 	}
@@ -76,12 +76,12 @@ func (n snapshot) ofRun(run string, at time.Time) string {
 	return fmt.Sprint(n.run.events, at)
 }
 
-// ofGuest returns a value that changes with the state of a guest, and when one of its steps starts or ends.
-func (n snapshot) ofGuest(name string, at time.Time) string {
+// guestVersion returns a value that changes with the state of a guest, and when one of its steps starts or ends.
+func (n snapshot) guestVersion(name string, at time.Time) string {
 	g := n.fleet.guest(name)
-	text := fmt.Sprint(n.ofRuns(), g.GetHealth(), g.GetPower(), g.GetGeneration(), g.GetAddresses(), len(n.fleet.keptDisks()))
-	for _, p := range n.fleet.aboutGuest(name) {
-		text += fmt.Sprint(p.ID(), p.Severity, p.Advice(), age(p.Since, at))
+	text := fmt.Sprint(n.runsVersion(), g.GetHealth(), g.GetPower(), g.GetGeneration(), g.GetAddresses(), len(n.fleet.retainedDisks()))
+	for _, p := range n.fleet.problemsOfGuest(name) {
+		text += fmt.Sprint(p.ID(), p.Severity, p.Advice(), formatAge(p.Since, at))
 	}
 	if n.run != nil {
 		for _, s := range n.run.steps {
@@ -135,8 +135,8 @@ func (w *watcher) set(change func(now *snapshot)) {
 	w.change = make(chan struct{})
 }
 
-// recent returns the fleet for a new page. It asks the controller, unless that has just happened.
-func (w *watcher) recent(ctx context.Context) *report {
+// recentReport returns the fleet for a new page. It asks the controller, unless that has just happened.
+func (w *watcher) recentReport(ctx context.Context) *report {
 	w.mu.Lock()
 	now := w.now
 	cached := w.clock().Sub(w.ended) < statusMaxAge
@@ -147,8 +147,8 @@ func (w *watcher) recent(ctx context.Context) *report {
 	showsLastResult := busy && (now.err != nil || !now.report(w.clock()).old)
 	if !cached && !showsLastResult {
 		select {
-		case <-w.ask():
-		case <-time.After(pagePatience):
+		case <-w.requestStatus():
+		case <-time.After(pageTimeout):
 		case <-ctx.Done():
 		}
 		now, _ = w.current()
@@ -163,8 +163,8 @@ func (w *watcher) expire() {
 	w.ended = time.Time{}
 }
 
-// ask starts a Status call unless one is under way. The channel is closed when the snapshot has its result.
-func (w *watcher) ask() <-chan struct{} {
+// requestStatus starts a Status call unless one is under way. The channel is closed when the snapshot has its result.
+func (w *watcher) requestStatus() <-chan struct{} {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.asking == nil {
@@ -175,7 +175,7 @@ func (w *watcher) ask() <-chan struct{} {
 }
 
 func (w *watcher) observe() {
-	ctx, cancel := context.WithTimeout(w.life, statusLimit)
+	ctx, cancel := context.WithTimeout(w.life, statusTimeout)
 	defer cancel()
 	w.mu.Lock()
 	fresh := !w.checking // a check observes the hosts too, and older controllers drop its result if it is overtaken
@@ -200,15 +200,15 @@ func (w *watcher) observe() {
 		if !w.checking && (needsCheck(fleet) || recheck) {
 			w.checking = true
 			w.checked = at
-			go w.check()
+			go w.checkGuests()
 		}
 	})
 }
 
-// check makes the controller check the guests from inside, so that the next status has the result. It runs beside the
+// checkGuests makes the controller check the guests from inside, so that the next status has the result. It runs beside the
 // polling, because a guest that hangs delays it for longer than a status stays current.
-func (w *watcher) check() {
-	ctx, cancel := context.WithTimeout(w.life, statusLimit)
+func (w *watcher) checkGuests() {
+	ctx, cancel := context.WithTimeout(w.life, statusTimeout)
 	defer cancel()
 	if _, err := w.client.Status(ctx, &controllerv1.StatusRequest{Fresh: true, Looks: true}); err != nil {
 		w.log.Debug("guests not checked", "error", err)
@@ -236,8 +236,8 @@ func mayHaveEnded(problems problem.List) bool {
 	})
 }
 
-// join registers an open page until leave is called. The first page starts the polling.
-func (w *watcher) join() (leave func()) {
+// registerPage registers an open page until leave is called. The first page starts the polling.
+func (w *watcher) registerPage() (leave func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.viewers++
@@ -261,7 +261,7 @@ func (w *watcher) join() (leave func()) {
 func (w *watcher) watchStatus(ctx context.Context) {
 	for sleep.For(ctx, statusEvery) {
 		select {
-		case <-w.ask():
+		case <-w.requestStatus():
 		case <-ctx.Done():
 		}
 	}
@@ -274,7 +274,7 @@ func (w *watcher) watchRuns(ctx context.Context) {
 		resp, err := w.client.ListRuns(ctx, &controllerv1.ListRunsRequest{Limit: 1})
 		if err == nil && len(resp.GetRuns()) > 0 && resp.GetRuns()[0].GetRun() != ended {
 			latest := resp.GetRuns()[0]
-			if err = w.follow(ctx, latest.GetRun()); err == nil {
+			if err = w.followRun(ctx, latest.GetRun()); err == nil {
 				ended = latest.GetRun()
 				continue
 			}
@@ -289,8 +289,8 @@ func (w *watcher) watchRuns(ctx context.Context) {
 	}
 }
 
-// follow keeps the log of a run up to date until the run ends.
-func (w *watcher) follow(ctx context.Context, run int64) error {
+// followRun keeps the log of a run up to date until the run ends.
+func (w *watcher) followRun(ctx context.Context, run int64) error {
 	log, err := readRun(ctx, w.client, run)
 	if err != nil {
 		return err
@@ -306,7 +306,7 @@ func (w *watcher) follow(ctx context.Context, run int64) error {
 		return nil
 	}
 
-	return eachEvent(ctx, w.client, run, true, func(part *controllerv1.FollowRunResponse) {
+	return forEachEvent(ctx, w.client, run, true, func(part *controllerv1.FollowRunResponse) {
 		if part.GetEvent() != nil && known > 0 {
 			known-- // it is in the log already
 			return

@@ -55,20 +55,20 @@ func New(ctx context.Context, o Options) http.Handler {
 	s.watch = newWatcher(ctx, o)
 
 	mux := http.NewServeMux()
-	for _, p := range s.all() {
-		mux.HandleFunc("GET "+p.path, func(w http.ResponseWriter, r *http.Request) { s.show(w, r, p) })
+	for _, p := range s.allPages() {
+		mux.HandleFunc("GET "+p.path, func(w http.ResponseWriter, r *http.Request) { s.showPage(w, r, p) })
 		if p.depends != nil {
-			mux.HandleFunc("GET /live"+p.path, func(w http.ResponseWriter, r *http.Request) { s.stream(w, r, p) })
+			mux.HandleFunc("GET /live"+p.path, func(w http.ResponseWriter, r *http.Request) { s.streamUpdates(w, r, p) })
 		}
 	}
-	mux.HandleFunc("GET /live/summary", func(w http.ResponseWriter, r *http.Request) { s.stream(w, r, page{}) })
+	mux.HandleFunc("GET /live/summary", func(w http.ResponseWriter, r *http.Request) { s.streamUpdates(w, r, page{}) })
 
-	mux.HandleFunc("POST /apply", s.apply)
+	mux.HandleFunc("POST /apply", s.handleApply)
 	mux.HandleFunc("POST /runs/{run}/stop", s.stopRun)
-	mux.HandleFunc("POST /pause", s.pause)
-	mux.HandleFunc("POST /resume", s.resume)
+	mux.HandleFunc("POST /pause", s.handlePause)
+	mux.HandleFunc("POST /resume", s.handleResume)
 	mux.Handle("GET /static/", Static())
-	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { s.notFound(w, r) })
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { s.showNotFound(w, r) })
 	return Secure(mux)
 }
 
@@ -81,29 +81,33 @@ type page struct {
 	depends func(r *http.Request, now snapshot, at time.Time) string
 }
 
-func (s *site) all() []page {
+func (s *site) allPages() []page {
 	fleet := func(_ *http.Request, now snapshot, at time.Time) string { return now.version() + at.String() }
 	return []page{
-		{path: "/{$}", name: "home", title: "Overview", view: s.home, depends: fleet},
-		{path: "/hosts/{host}", name: "host", title: "Host", view: s.host, depends: fleet},
+		{path: "/{$}", name: "home", title: "Overview", view: s.buildHomeView, depends: fleet},
+		{path: "/hosts/{host}", name: "host", title: "Host", view: s.buildHostView, depends: fleet},
 		{
-			path: "/guests/{guest}", name: "guest", title: "Guest", view: s.guest,
-			depends: func(r *http.Request, now snapshot, at time.Time) string { return now.ofGuest(r.PathValue("guest"), at) },
+			path: "/guests/{guest}", name: "guest", title: "Guest", view: s.buildGuestView,
+			depends: func(r *http.Request, now snapshot, at time.Time) string {
+				return now.guestVersion(r.PathValue("guest"), at)
+			},
 		},
-		{path: "/guests/{guest}/logs", name: "logs", title: "Logs", view: s.logs},
+		{path: "/guests/{guest}/logs", name: "logs", title: "Logs", view: s.buildLogsView},
 		{
-			path: "/runs", name: "runs", title: "Runs", view: s.runs,
-			depends: func(_ *http.Request, now snapshot, _ time.Time) string { return now.ofRuns() },
+			path: "/runs", name: "runs", title: "Runs", view: s.buildRunsView,
+			depends: func(_ *http.Request, now snapshot, _ time.Time) string { return now.runsVersion() },
 		},
 		{
-			path: "/runs/{run}", name: "run", title: "Run", view: s.run,
-			depends: func(r *http.Request, now snapshot, at time.Time) string { return now.ofRun(r.PathValue("run"), at) },
+			path: "/runs/{run}", name: "run", title: "Run", view: s.buildRunView,
+			depends: func(r *http.Request, now snapshot, at time.Time) string {
+				return now.runVersion(r.PathValue("run"), at)
+			},
 		},
-		{path: "/cluster", name: "cluster", title: "Cluster", view: s.cluster, depends: fleet},
-		{path: "/snapshots", name: "snapshots", title: "Snapshots", view: s.snapshots},
-		{path: "/images", name: "images", title: "Images", view: s.images, depends: fleet},
-		{path: "/certificates", name: "certificates", title: "Certificates", view: s.certificates},
-		{path: "/audit", name: "audit", title: "Audit", view: s.audit},
-		{path: "/plan", name: "plan", title: "Plan", view: s.plan},
+		{path: "/cluster", name: "cluster", title: "Cluster", view: s.buildClusterView, depends: fleet},
+		{path: "/snapshots", name: "snapshots", title: "Snapshots", view: s.buildSnapshotsView},
+		{path: "/images", name: "images", title: "Images", view: s.buildImagesView, depends: fleet},
+		{path: "/certificates", name: "certificates", title: "Certificates", view: s.buildCertificatesView},
+		{path: "/audit", name: "audit", title: "Audit", view: s.buildAuditView},
+		{path: "/plan", name: "plan", title: "Plan", view: s.buildPlanView},
 	}
 }

@@ -59,12 +59,12 @@ func sickFleet() *controllerv1.StatusResponse {
 	resp.Cluster.HealthyVoters = 1
 	resp.Cluster.MayFail = -1
 	resp.Cluster.VoterCount = &controllerv1.VoterCount{All: 3, Off: 1, Unseen: 1}
-	advise(resp, "cluster-down", remediation.Start.To("to start its servers", "k3s-2"))
+	setAdvice(resp, "cluster-down", remediation.Start.To("to start its servers", "k3s-2"))
 	return resp
 }
 
-// advise makes a fix the planner's only advice.
-func advise(resp *controllerv1.StatusResponse, id string, w remediation.Way) {
+// setAdvice makes a fix the planner's only advice.
+func setAdvice(resp *controllerv1.StatusResponse, id string, w remediation.Way) {
 	resp.Advice = map[string]*controllerv1.Advice{id: {WaysOut: remediation.Messages([]remediation.Way{w})}}
 }
 
@@ -105,12 +105,12 @@ func (f *fakeController) Why(_ context.Context, req *controllerv1.WhyRequest, _ 
 	return nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s", req.GetGuest())
 }
 
-func record() *controllerv1.RunRecord {
+func runRecord() *controllerv1.RunRecord {
 	return &controllerv1.RunRecord{Run: 7, What: "recreate guest k3s-2", By: "admin@laptop", State: "failed", Started: at(time.Minute), Ended: at(0), Summary: &homelabv1.Summary{Done: 1, Failed: 1}}
 }
 
 func (f *fakeController) ListRuns(context.Context, *controllerv1.ListRunsRequest, ...grpc.CallOption) (*controllerv1.ListRunsResponse, error) {
-	return &controllerv1.ListRunsResponse{Runs: []*controllerv1.RunRecord{record()}}, nil
+	return &controllerv1.ListRunsResponse{Runs: []*controllerv1.RunRecord{runRecord()}}, nil
 }
 
 func (f *fakeController) FollowRun(context.Context, *controllerv1.FollowRunRequest, ...grpc.CallOption) (grpc.ServerStreamingClient[controllerv1.FollowRunResponse], error) {
@@ -118,7 +118,7 @@ func (f *fakeController) FollowRun(context.Context, *controllerv1.FollowRunReque
 	for _, e := range events() {
 		stream.left = append(stream.left, &controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Event{Event: e}})
 	}
-	stream.left = append(stream.left, &controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Record{Record: record()}})
+	stream.left = append(stream.left, &controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Record{Record: runRecord()}})
 	return stream, nil
 }
 
@@ -168,8 +168,8 @@ func pagesOf(t *testing.T, f *fakeController, admin bool) *httptest.Server {
 	return server
 }
 
-// get returns a page as text in which a run of white space is one space.
-func get(t *testing.T, server *httptest.Server, path string, code int) string {
+// getPage returns a page as text in which a run of white space is one space.
+func getPage(t *testing.T, server *httptest.Server, path string, code int) string {
 	t.Helper()
 	resp, err := server.Client().Get(server.URL + path)
 	if err != nil {
@@ -207,7 +207,7 @@ func (f *fakeController) wantGoal(t *testing.T) {
 }
 
 func TestEachPageShowsWhatTheControllerSays(t *testing.T) {
-	f := &fakeController{status: sickFleet(), plan: recreation()}
+	f := &fakeController{status: sickFleet(), plan: recreationPlan()}
 	f.status.Images = []*controllerv1.ImageStatus{{Name: "debian", Host: "pve1", Bytes: 100, DoneBytes: 50, Active: true, Current: true}}
 	f.status.Kept = []*homelabv1.KeptDisk{{Guest: "k3s-2", Host: "pve2", Vmid: 900, Storage: "tank", SizeBytes: 32 << 30}}
 	f.status.Kept[0].WaysOut = remediation.Messages([]remediation.Way{remediation.Undo.To("to get it back", "k3s-2")})
@@ -229,7 +229,7 @@ func TestEachPageShowsWhatTheControllerSays(t *testing.T) {
 		{"/audit", []string{"recreate guest k3s-2"}},
 		{"/plan?do=apply", []string{"recreate", "destroy", "stopped 3 minutes ago; destroys the data of claim default/db-0", "type <strong>k3s-2</strong>"}},
 	} {
-		page := get(t, server, c.path, http.StatusOK)
+		page := getPage(t, server, c.path, http.StatusOK)
 		for _, text := range c.says {
 			if !strings.Contains(page, text) {
 				t.Errorf("%s does not say %q:\n%s", c.path, text, page)
@@ -237,13 +237,13 @@ func TestEachPageShowsWhatTheControllerSays(t *testing.T) {
 		}
 	}
 
-	if page := get(t, server, "/guests/nobody", http.StatusNotFound); !strings.Contains(page, "there is no guest nobody") {
+	if page := getPage(t, server, "/guests/nobody", http.StatusNotFound); !strings.Contains(page, "there is no guest nobody") {
 		t.Errorf("unknown guest: %s", page)
 	}
-	get(t, server, "/nowhere", http.StatusNotFound)
+	getPage(t, server, "/nowhere", http.StatusNotFound)
 }
 
-func recreation() *homelabv1.Plan {
+func recreationPlan() *homelabv1.Plan {
 	const host = "pve2"
 	return &homelabv1.Plan{Digest: "d1", ByName: []string{"k3s-2"}, Steps: []*homelabv1.Step{
 		{Id: "destroy/pve2/k3s-2", Action: homelabv1.Action_ACTION_DESTROY, Guest: "k3s-2", Host: host, Vmid: 202, Destroys: true, Reason: "stopped 3 minutes ago",
@@ -254,42 +254,42 @@ func recreation() *homelabv1.Plan {
 	}}
 }
 
-func TestAHealthyFleetSaysSoAndNothingElse(t *testing.T) {
-	page := get(t, pagesOf(t, &fakeController{status: fleetOf(3, 3)}, false), "/", http.StatusOK)
-	says(t, page, "Everything is healthy", "1 server can fail")
-	omits(t, page, "data-kind")
+func TestHealthyFleetShowsOnlyThatItIsHealthy(t *testing.T) {
+	page := getPage(t, pagesOf(t, &fakeController{status: fleetOf(3, 3)}, false), "/", http.StatusOK)
+	wantTexts(t, page, "Everything is healthy", "1 server can fail")
+	wantNoTexts(t, page, "data-kind")
 }
 
 // Its guests are unknown, and nobody has to do anything about them.
-func TestADisabledHostIsNoTrouble(t *testing.T) {
+func TestDisabledHostIsNoProblem(t *testing.T) {
 	f := &fakeController{status: fleetOf(4, 4)}
 	f.status.Hosts[3].State = homelabv1.HostState_HOST_STATE_DISABLED
 	f.status.Guests[3].Health = controllerv1.Health_HEALTH_UNKNOWN
-	page := get(t, pagesOf(t, f, true), "/", http.StatusOK)
-	says(t, page, "Everything is healthy", "3 of 3 hosts online", "3 of 3 guests healthy")
+	page := getPage(t, pagesOf(t, f, true), "/", http.StatusOK)
+	wantTexts(t, page, "Everything is healthy", "3 of 3 hosts online", "3 of 3 guests healthy")
 }
 
-func TestAThousandGuestsStayReadable(t *testing.T) {
+func TestPagesStayReadableWithThousandGuests(t *testing.T) {
 	f := &fakeController{status: fleetOf(50, 1000)}
 	f.status.Guests[500].Health = controllerv1.Health_HEALTH_UNWELL
 	f.status.Guests[500].Reason = "disk full"
 	server := pagesOf(t, f, false)
 
-	page := get(t, server, "/", http.StatusOK)
-	says(t, page, ">20 guests<", "disk full")
+	page := getPage(t, server, "/", http.StatusOK)
+	wantTexts(t, page, ">20 guests<", "disk full")
 	if got := strings.Count(page, `id="guest-`); got != 1 {
 		t.Errorf("guests with their own row = %v, want 1", got)
 	}
 
 	for query, want := range map[string]int{"q=k3s-99": 11, "q=pve7+server": 20, "state=unhealthy": 1, "state=problems": 1, "host=pve3": 20, "q=nothing": 0} {
-		if n := strings.Count(get(t, server, "/?"+query, http.StatusOK), `id="guest-`); n != want {
+		if n := strings.Count(getPage(t, server, "/?"+query, http.StatusOK), `id="guest-`); n != want {
 			t.Errorf("%s shows %d guests, want %d", query, n, want)
 		}
 	}
 }
 
-func TestARecreationNeedsTheTypedName(t *testing.T) {
-	f := &fakeController{status: fleetOf(3, 3), plan: recreation()}
+func TestRecreationNeedsTypedName(t *testing.T) {
+	f := &fakeController{status: fleetOf(3, 3), plan: recreationPlan()}
 	server := pagesOf(t, f, true)
 	server.Client().CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	post := func(client *httptest.Server, typed, site string) (code int, leadsTo string) {
@@ -328,7 +328,7 @@ func TestARecreationNeedsTheTypedName(t *testing.T) {
 }
 
 // A cluster that was checked before a server stopped would look safe for half a minute.
-func TestTheClusterIsCheckedWhenAServerStops(t *testing.T) {
+func TestClusterIsCheckedWhenServerStops(t *testing.T) {
 	resp := fleetOf(3, 3)
 	for _, g := range resp.GetGuests() {
 		resp.Cluster.Members = append(resp.Cluster.Members, &controllerv1.MemberStatus{Guest: g.GetName(), Member: &homelabv1.EtcdMember{Healthy: fact.Yes("")}})
@@ -358,7 +358,7 @@ func TestTheClusterIsCheckedWhenAServerStops(t *testing.T) {
 }
 
 // The page says what changed while it is open, without being asked again.
-func TestAnOpenPageIsSentWhatChanged(t *testing.T) {
+func TestOpenPageReceivesChanges(t *testing.T) {
 	server := pagesOf(t, &fakeController{status: fleetOf(3, 3)}, false)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -377,7 +377,7 @@ func TestAnOpenPageIsSentWhatChanged(t *testing.T) {
 	}
 }
 
-func TestTheAssetsAreSmall(t *testing.T) {
+func TestAssetsAreSmall(t *testing.T) {
 	total := 0
 	for _, name := range []string{"style.css", "live.js", "idiomorph.js", "icon.svg"} {
 		data, err := static.ReadFile("static/" + name)
@@ -391,8 +391,8 @@ func TestTheAssetsAreSmall(t *testing.T) {
 	}
 }
 
-func TestNoButtonForAnUndoThatThePlannerRefuses(t *testing.T) {
-	v := &guestView{Kept: []keptRow{{Ways: []remediation.Way{remediation.Manual("move it back first")}}}}
+func TestRefusedUndoHasNoButton(t *testing.T) {
+	v := &guestView{Kept: []retainedDiskRow{{Ways: []remediation.Way{remediation.Manual("move it back first")}}}}
 	if v.OffersUndo() {
 		t.Error("the page offers an undo")
 	}

@@ -32,15 +32,15 @@ func Refusal(b *homelabv1.Bridge, nic *homelabv1.Nic, first bool) string {
 		return ""
 	}
 
-	if why := tagRefusal(b, nic.GetVlan()); why != "" {
+	if why := whyTagRefused(b, nic.GetVlan()); why != "" {
 		return fmt.Sprintf("cannot carry tag %d of network %q: it is not VLAN-aware, and %s", nic.GetVlan(), nic.GetNetwork(), why)
 	}
 	return ""
 }
 
-// tagRefusal returns why a bridge that is not VLAN-aware cannot carry a tag. For tag 20 on vmbr0 with the port eno1,
+// whyTagRefused returns why a bridge that is not VLAN-aware cannot carry a tag. For tag 20 on vmbr0 with the port eno1,
 // Proxmox creates the bridge vmbr0v20 with the port eno1.20.
-func tagRefusal(b *homelabv1.Bridge, tag int32) string {
+func whyTagRefused(b *homelabv1.Bridge, tag int32) string {
 	switch {
 	case b.GetKind() == homelabv1.BridgeKind_BRIDGE_KIND_UNSPECIFIED:
 		return "the host agent is too old to support that (" + remediation.UpgradeHosts.To("").Line() + ")"

@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/bridge"
 )
 
-func TestOnlyWhatProxmoxRefusesIsRefused(t *testing.T) {
+func TestRefusalsMatchProxmox(t *testing.T) {
 	const linux, vnet = homelabv1.BridgeKind_BRIDGE_KIND_LINUX, homelabv1.BridgeKind_BRIDGE_KIND_VNET
 	plain := func(kind homelabv1.BridgeKind, ports ...string) *homelabv1.Bridge {
 		return &homelabv1.Bridge{Name: "vmbr0", Kind: kind, Ports: ports, Up: fact.Yes(""), Carrier: fact.Nof("none"), VlanAware: fact.Nof("no"), Mtu: 1500}

@@ -27,7 +27,7 @@ func Of(vmid int32, c *parse.Config) *homelabv1.Hardware {
 	hw := &homelabv1.Hardware{
 		Name: next.Name(), Cpus: next.CPUs(), MemoryBytes: next.MemoryBytes(), Firmware: homelabv1.Firmware_FIRMWARE_SEABIOS,
 		Machine: keys["machine"], Hookscript: keys["hookscript"], Tags: next.Tags(), Onboot: next.OnBoot(),
-		Pci: devices(keys, "hostpci"), Usb: devices(keys, "usb"), Startup: startup(keys["startup"]),
+		Pci: numberedValues(keys, "hostpci"), Usb: numberedValues(keys, "usb"), Startup: parseStartup(keys["startup"]),
 		Options: map[string]string{}, AgentOptions: parse.Options(keys["agent"], "enabled"),
 	}
 	delete(hw.AgentOptions, "enabled")
@@ -59,8 +59,8 @@ func Of(vmid int32, c *parse.Config) *homelabv1.Hardware {
 	}
 
 	for _, n := range next.NICs() {
-		one := nic(n, keys["net"+strconv.Itoa(n.Index)])
-		addresses(one, parse.Options(keys["ipconfig"+strconv.Itoa(n.Index)], "ip"))
+		one := parseNIC(n, keys["net"+strconv.Itoa(n.Index)])
+		fillAddresses(one, parse.Options(keys["ipconfig"+strconv.Itoa(n.Index)], "ip"))
 		hw.Nics = append(hw.Nics, one)
 	}
 
@@ -72,7 +72,7 @@ func Of(vmid int32, c *parse.Config) *homelabv1.Hardware {
 	return hw
 }
 
-func nic(n parse.NIC, value string) *homelabv1.Nic {
+func parseNIC(n parse.NIC, value string) *homelabv1.Nic {
 	options := parse.Options(value, "model")
 	number := func(name string) int32 {
 		v, _ := strconv.ParseInt(options[name], 10, 32) // Proxmox always writes a valid number here
@@ -86,8 +86,8 @@ func nic(n parse.NIC, value string) *homelabv1.Nic {
 	return out
 }
 
-// addresses fills in an interface's static addresses. It skips keywords such as dhcp and auto.
-func addresses(n *homelabv1.Nic, ipconfig map[string]string) {
+// fillAddresses fills in an interface's static addresses. It skips keywords such as dhcp and auto.
+func fillAddresses(n *homelabv1.Nic, ipconfig map[string]string) {
 	if strings.Contains(ipconfig["ip"], "/") {
 		n.Address = ipconfig["ip"]
 		n.Gateway = ipconfig["gw"]
@@ -98,8 +98,8 @@ func addresses(n *homelabv1.Nic, ipconfig map[string]string) {
 	}
 }
 
-// devices returns the values of the numbered keys with the given prefix, in numeric order.
-func devices(keys map[string]string, prefix string) []string {
+// numberedValues returns the values of the numbered keys with the given prefix, in numeric order.
+func numberedValues(keys map[string]string, prefix string) []string {
 	var numbers []int
 	for key := range keys {
 		if rest, ok := strings.CutPrefix(key, prefix); ok {
@@ -116,7 +116,7 @@ func devices(keys map[string]string, prefix string) []string {
 	return all
 }
 
-func startup(value string) *homelabv1.Startup {
+func parseStartup(value string) *homelabv1.Startup {
 	if value == "" {
 		return nil
 	}

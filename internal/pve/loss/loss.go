@@ -36,12 +36,12 @@ func Unlisted(listed, now *homelabv1.Loss) string {
 	more := &homelabv1.Loss{}
 	for _, v := range now.GetVolumes() {
 		named := slices.ContainsFunc(listed.GetVolumes(), func(l *homelabv1.Volume) bool { return l.GetVolid() == v.GetVolid() })
-		if !named && !incoming(listed, v.GetSlot(), parse.Storage(v.GetVolid()), v.GetSizeBytes()) {
+		if !named && !isIncoming(listed, v.GetSlot(), parse.Storage(v.GetVolid()), v.GetSizeBytes()) {
 			more.Volumes = append(more.Volumes, v)
 		}
 	}
 	for _, d := range now.GetIncoming() {
-		if !incoming(listed, d.GetSlot(), d.GetStorage(), d.GetSizeBytes()) {
+		if !isIncoming(listed, d.GetSlot(), d.GetStorage(), d.GetSizeBytes()) {
 			more.Incoming = append(more.Incoming, d)
 		}
 	}
@@ -51,7 +51,7 @@ func Unlisted(listed, now *homelabv1.Loss) string {
 	return strings.Join(Lines(more), ", ")
 }
 
-func incoming(l *homelabv1.Loss, slot, storage string, bytes int64) bool {
+func isIncoming(l *homelabv1.Loss, slot, storage string, bytes int64) bool {
 	return slices.ContainsFunc(l.GetIncoming(), func(d *homelabv1.Disk) bool {
 		return d.GetSlot() == slot && d.GetStorage() == storage && d.GetSizeBytes() == bytes
 	})

@@ -33,7 +33,7 @@ func TestMarkIsStable(t *testing.T) {
 	}
 }
 
-func TestOnlyTheVerySameVMVerifies(t *testing.T) {
+func TestMarkVerifiesOnlyForTheSameVM(t *testing.T) {
 	k := key(t, 7)
 	text := mark.Make(k, "homelab", "k3s-1", 201, uuid, 3)
 	for _, c := range []struct {
@@ -161,9 +161,9 @@ func TestKeysDoNotPrint(t *testing.T) {
 	}
 }
 
-// TestOnlyTheMarkSaysHowLongADiskIsKept: a name with another time is another name, of which the
+// TestDiskRetentionComesOnlyFromMark: a name with another time is another name, of which the
 // mark does not verify.
-func TestOnlyTheMarkSaysHowLongADiskIsKept(t *testing.T) {
+func TestDiskRetentionComesOnlyFromMark(t *testing.T) {
 	until := time.Unix(1_767_139_200, 0)
 	want := mark.Kept{Guest: "web", Until: until, UUID: uuid}
 	member := want

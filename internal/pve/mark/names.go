@@ -29,8 +29,8 @@ func TemplateOf(guest string) (digits string, ok bool) {
 }
 
 const (
-	keptPrefix = "kept@"
-	keptMember = "@member"
+	retainedPrefix     = "kept@"
+	retainedNodeSuffix = "@member"
 )
 
 // Kept describes a placeholder VM that stores a guest's retained system disk. It is encoded as the name in that
@@ -49,20 +49,20 @@ type Kept struct {
 
 // Name encodes k as the name in a mark.
 func (k Kept) Name() string {
-	name := keptPrefix + k.Guest + "@" + strconv.FormatInt(k.Until.Unix(), 10) + "@" + k.UUID
+	name := retainedPrefix + k.Guest + "@" + strconv.FormatInt(k.Until.Unix(), 10) + "@" + k.UUID
 	if k.Member {
-		name += keptMember
+		name += retainedNodeSuffix
 	}
 	return name
 }
 
 // KeptOf decodes a name that Kept.Name produced. ok is false for any other name.
 func KeptOf(name string) (k Kept, ok bool) {
-	rest, ok := strings.CutPrefix(name, keptPrefix)
+	rest, ok := strings.CutPrefix(name, retainedPrefix)
 	if !ok {
 		return Kept{}, false
 	}
-	rest, member := strings.CutSuffix(rest, keptMember)
+	rest, member := strings.CutSuffix(rest, retainedNodeSuffix)
 	fields := strings.Split(rest, "@")
 	if len(fields) != 3 || fields[0] == "" || fields[2] == "" {
 		return Kept{}, false

@@ -32,8 +32,8 @@ func Access(text []byte, vmid int32) (pool string, permissions []Permission) {
 		}
 
 		if len(f) > 4 && f[0] == "acl" && strings.Trim(f[2], "/") == "vms/"+id {
-			p := Permission{Propagate: parseBool(f[1]), Roles: list(f[4])}
-			for _, who := range list(f[3]) {
+			p := Permission{Propagate: parseBool(f[1]), Roles: splitList(f[4])}
+			for _, who := range splitList(f[3]) {
 				if group, ok := strings.CutPrefix(who, "@"); ok {
 					p.Groups = append(p.Groups, group)
 				} else if strings.Contains(who, "!") {
@@ -61,7 +61,7 @@ func Pools(text []byte) (names []string, byVMID map[int32]string) {
 
 		name := strings.TrimSpace(f[1])
 		names = append(names, name)
-		for _, member := range list(f[3]) {
+		for _, member := range splitList(f[3]) {
 			if vmid, err := strconv.ParseInt(member, 10, 32); err == nil {
 				byVMID[int32(vmid)] = name
 			}

@@ -65,7 +65,7 @@ func BackupJobs(config, cron string) (jobs []BackupJob) {
 	for _, m := range append(listingJob.FindAllStringSubmatch(config, -1), listingCronJob.FindAllStringSubmatch(cron, -1)...) {
 		job := BackupJob{ID: cmp.Or(m[1], "vzdump.cron")}
 		for _, id := range digits.FindAllString(m[2], -1) {
-			job.VMIDs = append(job.VMIDs, number(id, 0))
+			job.VMIDs = append(job.VMIDs, parseInt32(id, 0))
 		}
 		jobs = append(jobs, job)
 	}

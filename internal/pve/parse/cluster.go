@@ -119,7 +119,7 @@ func RunningGuests(text []byte) map[int32]int64 {
 		if len(f) < 6 {
 			continue
 		}
-		vmid := number(f[0], 0)
+		vmid := parseInt32(f[0], 0)
 		if at, err := strconv.ParseInt(f[5], 10, 64); err == nil && at >= latest[vmid] {
 			latest[vmid] = at
 			delete(running, vmid)

@@ -198,7 +198,7 @@ func (c *Config) Agent() bool { return parseBool(Options(c.Main.Keys["agent"], "
 
 // MemoryBytes returns the configured memory, or Proxmox's default of 512 MiB.
 func (c *Config) MemoryBytes() int64 {
-	return mebibytes(Options(c.Main.Keys["memory"], "current")["current"], 512)
+	return parseMebibytes(Options(c.Main.Keys["memory"], "current")["current"], 512)
 }
 
 // CPUs returns the number of virtual CPUs: vcpus if set, otherwise cores times sockets.
@@ -206,14 +206,14 @@ func (c *Config) CPUs() int32 {
 	if n := c.VCPUs(); n > 0 {
 		return n
 	}
-	return number(c.Main.Keys["cores"], 1) * c.Sockets()
+	return parseInt32(c.Main.Keys["cores"], 1) * c.Sockets()
 }
 
 // VCPUs returns how many virtual CPUs are plugged in at start; 0 means all.
-func (c *Config) VCPUs() int32 { return number(c.Main.Keys["vcpus"], 0) }
+func (c *Config) VCPUs() int32 { return parseInt32(c.Main.Keys["vcpus"], 0) }
 
 // Sockets returns the number of CPU sockets, at least 1.
-func (c *Config) Sockets() int32 { return max(1, number(c.Main.Keys["sockets"], 1)) }
+func (c *Config) Sockets() int32 { return max(1, parseInt32(c.Main.Keys["sockets"], 1)) }
 
 // Tags returns the tags in lower case, sorted and without duplicates.
 func (c *Config) Tags() []string {
@@ -367,7 +367,7 @@ func (c *Config) NICs() []NIC {
 			case k == "bridge":
 				n.Bridge = v
 			case k == "tag":
-				n.VLAN = int(number(v, 0))
+				n.VLAN = int(parseInt32(v, 0))
 			case k == "firewall":
 				n.Firewall = parseBool(v)
 			case k == "model":
@@ -395,14 +395,14 @@ func parseBool(s string) bool {
 	return false
 }
 
-func number(s string, def int32) int32 {
+func parseInt32(s string, def int32) int32 {
 	if n, err := strconv.ParseInt(s, 10, 32); err == nil {
 		return int32(n)
 	}
 	return def
 }
 
-func mebibytes(s string, def int64) int64 {
+func parseMebibytes(s string, def int64) int64 {
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil && n <= math.MaxInt64>>20 {
 		return n << 20
 	}
@@ -429,7 +429,7 @@ func (c *Config) AtNextStart() *Config {
 
 // Deleting returns the keys that the next cold start deletes.
 func (c *Config) Deleting() []string {
-	keys := list(c.Pending.Keys["delete"])
+	keys := splitList(c.Pending.Keys["delete"])
 	for i, k := range keys {
 		keys[i] = strings.TrimLeft(k, "!")
 	}

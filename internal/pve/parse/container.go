@@ -27,7 +27,7 @@ var mountKey = regexp.MustCompile(`^(rootfs|mp\d+|unused\d+)$`)
 // LXC parses a container's configuration file, which has the same syntax as a VM's.
 func LXC(text []byte) Container {
 	c := VM(text)
-	ct := Container{Name: c.Main.Keys["hostname"], MemoryBytes: mebibytes(c.Main.Keys["memory"], 512), OnBoot: c.OnBoot(), Addresses: c.FixedAddresses()}
+	ct := Container{Name: c.Main.Keys["hostname"], MemoryBytes: parseMebibytes(c.Main.Keys["memory"], 512), OnBoot: c.OnBoot(), Addresses: c.FixedAddresses()}
 	for _, s := range c.Sections() {
 		for key, value := range s.Keys {
 			if !mountKey.MatchString(key) {

@@ -21,7 +21,7 @@ func HAResources(text []byte, guests []ClusterGuest) (all []*homelabv1.HaResourc
 			continue
 		}
 		current = &homelabv1.HaResource{Id: m[1] + ":" + m[2]}
-		if i := slices.IndexFunc(guests, func(g ClusterGuest) bool { return g.VMID == number(m[2], 0) }); i >= 0 {
+		if i := slices.IndexFunc(guests, func(g ClusterGuest) bool { return g.VMID == parseInt32(m[2], 0) }); i >= 0 {
 			current.Node = guests[i].Node
 		}
 		all = append(all, current)
@@ -45,7 +45,7 @@ func HAManaged(text []byte) map[int32]HAState {
 	var vmid int32
 	for line := range strings.Lines(string(text)) {
 		if m := haHead.FindStringSubmatch(strings.TrimRight(line, "\r\n")); m != nil {
-			vmid = number(m[2], 0)
+			vmid = parseInt32(m[2], 0)
 			states[vmid] = ManagedByHA
 		} else if saysIgnored(line) {
 			states[vmid] = IgnoredByHA

@@ -6,7 +6,7 @@ import (
 )
 
 // The files were written by the real pve-ha-lrm.
-func TestAWatchdogStaysArmedAfterItsResourceIsIgnored(t *testing.T) {
+func TestWatchdogStaysArmedAfterResourceIsIgnored(t *testing.T) {
 	for name, want := range map[string]LRM{"idle": {Idle: true}, "active": {}, "ignored": {}, "disarmed": {Idle: true, Disarmed: true}} {
 		text, err := os.ReadFile("testdata/lrm/" + name + ".json")
 		if err != nil {

@@ -53,7 +53,7 @@ func ThinThreshold(conf string) float64 {
 			continue
 		}
 		if m := thinThreshold.FindStringSubmatch(line); m != nil {
-			percent = number(m[1], percent)
+			percent = parseInt32(m[1], percent)
 		}
 	}
 	return float64(min(max(percent, 50), 100)) // as LVM limits it

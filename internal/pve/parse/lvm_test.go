@@ -14,7 +14,7 @@ func TestLVMsErrorComesBeforeItsWarnings(t *testing.T) {
 	}
 }
 
-func TestTheThresholdOfThinPools(t *testing.T) {
+func TestThinPoolThreshold(t *testing.T) {
 	const key = "thin_pool_autoextend_threshold"
 	for conf, want := range map[string]float64{"": 100, "\t# " + key + " = 70": 100, "activation { " + key + "=80 }": 80, key + " = 70\n" + key + " = 10": 50} {
 		if got := ThinThreshold(conf); got != want {

@@ -28,7 +28,7 @@ func VNets(data []byte) []string {
 // written as underscores.
 type stanza map[string][]string
 
-func stanzas(data []byte) map[string]stanza {
+func parseStanzas(data []byte) map[string]stanza {
 	all := map[string]stanza{}
 	last := stanza{}
 	for line := range strings.Lines(string(data)) {
@@ -48,7 +48,7 @@ func stanzas(data []byte) map[string]stanza {
 
 // OVSBridges returns the Open vSwitch bridges in a file such as /etc/network/interfaces.
 func OVSBridges(data []byte) []string {
-	all := stanzas(data)
+	all := parseStanzas(data)
 	maps.DeleteFunc(all, func(_ string, s stanza) bool { return !slices.Contains(s["ovs_type"], "OVSBridge") })
 	return slices.Sorted(maps.Keys(all))
 }
@@ -63,7 +63,7 @@ type VLANInterface struct {
 // by name.
 func OVSInternalPorts(data []byte) map[string]VLANInterface {
 	ports := map[string]VLANInterface{}
-	for name, s := range stanzas(data) {
+	for name, s := range parseStanzas(data) {
 		if !slices.Contains(s["ovs_type"], "OVSIntPort") || len(s["ovs_bridge"]) == 0 {
 			continue
 		}

@@ -7,7 +7,7 @@ import (
 )
 
 // The output is that of qemu-server 9.2.6.
-func TestTheReasonOfAFailedMigrationIsSaidOnce(t *testing.T) {
+func TestMigrationFailureReasonAppearsOnce(t *testing.T) {
 	const why = "Problem found while scanning volumes - can't migrate 'local:802/base-802-disk-0.qcow2/803/vm-803-disk-0.qcow2' as it's a clone of 'base-802-disk-0.qcow2'"
 	stdout := `2026-12-26 12:24:26 starting migration of VM 803 to node 'pve2' (192.0.2.12)
 2026-12-26 12:24:26 found local disk 'local:802/base-802-disk-0.qcow2/803/vm-803-disk-0.qcow2' (attached)

@@ -38,7 +38,7 @@ func TestConfigurationsGolden(t *testing.T) {
 			fmt.Fprintf(&b, "  all volumes: %v\n", c.Volumes())
 		}
 	}
-	golden(t, "configurations.golden", b.String())
+	checkGolden(t, "configurations.golden", b.String())
 }
 
 // TestFailuresGolden says of every recorded failure what kind it is and why.
@@ -54,10 +54,10 @@ func TestFailuresGolden(t *testing.T) {
 		}
 		fmt.Fprintf(&b, "%s exit %d: %s: %s\n", tr.Name, *tr.Exit, kind, parse.Reason(tr.Stdout, tr.Stderr))
 	}
-	golden(t, "failures.golden", b.String())
+	checkGolden(t, "failures.golden", b.String())
 }
 
-func TestTheDigestIsTheSHA1OfTheFile(t *testing.T) {
+func TestDigestIsSHA1OfFile(t *testing.T) {
 	before := *recorded(t, "724").After.Conf
 	sum := sha1.Sum([]byte(before))
 	if got := parse.VM([]byte(before)).Digest; got != hex.EncodeToString(sum[:]) {
@@ -65,7 +65,7 @@ func TestTheDigestIsTheSHA1OfTheFile(t *testing.T) {
 	}
 }
 
-func TestADescriptionKeepsItsMarkThroughProxmoxsEncoding(t *testing.T) {
+func TestDescriptionKeepsMarkThroughProxmoxEncoding(t *testing.T) {
 	c := parse.VM([]byte(*recorded(t, "724").After.Conf))
 	if got := c.Mark(); got != "hl1:fleet:guest:1:abcd" {
 		t.Errorf("mark %q", got)
@@ -80,7 +80,7 @@ func TestADescriptionKeepsItsMarkThroughProxmoxsEncoding(t *testing.T) {
 	}
 }
 
-func TestOnlyTheLockOfACreateOrNothingIsHalfBuilt(t *testing.T) {
+func TestHalfBuiltMeansConfigWithoutSettings(t *testing.T) {
 	for text, want := range map[string]bool{
 		"lock: create\n":                    true,
 		"":                                  true, // what qm unlock leaves of it
@@ -308,9 +308,9 @@ acl:1:/vms:ann@pve:PVEVMAdmin:
 	}
 }
 
-// TestTheLatestLineOfAGuestCounts: after an upgrade those of the older release stay for
+// TestLatestLineOfGuestCounts: after an upgrade those of the older release stay for
 // minutes.
-func TestTheLatestLineOfAGuestCounts(t *testing.T) {
+func TestLatestLineOfGuestCounts(t *testing.T) {
 	running := parse.RunningGuests([]byte("pve2.3-vm/101:9:a:running:0:1795379477:1\npve-vm-9.0/101:0:a:stopped:0:1795379487:1\n" +
 		"pve-vm-9.0/102:9:b:running:0:1795379487:1\npve2.3-vm/102:0:b:stopped:0:1795379477:1\npve2.3-vm/103:9:c:running:0:1795379477:1:0.1:2048:700\n"))
 	if !maps.Equal(running, map[int32]int64{102: 0, 103: 700}) {
@@ -432,7 +432,7 @@ func TestTasks(t *testing.T) {
 	}
 }
 
-func TestTheKVMOfAVM(t *testing.T) {
+func TestKVMOfVM(t *testing.T) {
 	cmdline := []byte(strings.Join(recorded(t, "322").After.KVMCmdline, "\x00"))
 	if !parse.KVM(cmdline, 120) {
 		t.Error("it is the kvm of VM 120")
@@ -517,7 +517,7 @@ func TestTasksNameTheirVMs(t *testing.T) {
 	}
 }
 
-func TestTheLatestTaskThatStoppedAVM(t *testing.T) {
+func TestLatestStopTask(t *testing.T) {
 	index, _, _ := strings.Cut(recorded(t, "568").Stdout, "--active\n")
 	ended := parse.EndedTasks([]byte(index + "torn line\nUPID:pve1:1:2:3 OK\n"))
 	last := parse.LastStops(ended)
@@ -547,7 +547,7 @@ func TestTheLatestTaskThatStoppedAVM(t *testing.T) {
 	}
 }
 
-func TestTheTimeOfTheBoot(t *testing.T) {
+func TestBootTime(t *testing.T) {
 	if at, ok := parse.BootTime([]byte("cpu  1 2 3\nintr 5\nbtime 1795374472\nprocesses 9\n")); !ok || at.Unix() != 1795374472 {
 		t.Errorf("BootTime = %d, %t, want 1795374472", at.Unix(), ok)
 	}
@@ -556,7 +556,7 @@ func TestTheTimeOfTheBoot(t *testing.T) {
 	}
 }
 
-func TestWhatADescriptionSaysIsDecodedAsProxmoxDoes(t *testing.T) {
+func TestDescriptionIsDecodedLikeProxmox(t *testing.T) {
 	c := parse.VM([]byte("#100% sure %3A %zz%C3%BC\n#hl1%3Aa%3Ab%3A1%3Ac hl1:d:e:0:f\n"))
 	if got, want := c.Main.Description, "100% sure : %zzü\nhl1:a:b:1:c hl1:d:e:0:f"; got != want {
 		t.Errorf("%q, want %q", got, want)
@@ -621,7 +621,7 @@ func FuzzOutputs(f *testing.F) {
 	})
 }
 
-func TestWhichStoragesAreThin(t *testing.T) {
+func TestThinStorageDetection(t *testing.T) {
 	for text, thin := range map[string]bool{
 		"dir: s\n\tpath /x\n":                       true,
 		"dir: s\n\tpath /x\n\tpreallocation full\n": false,

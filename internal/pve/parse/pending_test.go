@@ -6,7 +6,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestTheAPIsSettingsAreThoseOfTheFile(t *testing.T) {
+func TestAPISettingsMatchFile(t *testing.T) {
 	text, err := FileOfPending([]byte(`[{"key":"description","value":"100%41\n[x]\nhl1:home:a:1:ff\n"},{"key":"kvm","value":0},
 		{"key":"memory","value":"128","pending":"256"},{"key":"cores","pending":2},{"key":"tags","value":"a;b","delete":1},
 		{"key":"digest","value":"ab"},{"key":"name","value":"a\nonboot: 1"},{"key":"x\nonboot","value":1}]`))

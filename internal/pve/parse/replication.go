@@ -25,7 +25,7 @@ func ReplicationJobs(text []byte) []ReplicationJob {
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimRight(line, "\r\n")
 		if m := replicationHead.FindStringSubmatch(line); m != nil {
-			jobs = append(jobs, ReplicationJob{ID: m[1], VMID: number(m[2], 0)})
+			jobs = append(jobs, ReplicationJob{ID: m[1], VMID: parseInt32(m[2], 0)})
 		} else if f := strings.Fields(line); len(jobs) > 0 && len(f) == 2 && f[0] == "target" {
 			jobs[len(jobs)-1].Target = f[1]
 		} else if len(jobs) > 0 && len(f) > 0 && f[0] == "remove_job" {

@@ -37,14 +37,16 @@ func (c *Config) StoragesInUse() (all []string) {
 }
 
 // UpSeconds returns how long Proxmox waits after it has started a VM or a container at boot.
-func (c *Config) UpSeconds() int32 { return number(Options(c.Main.Keys["startup"], "order")["up"], 0) }
+func (c *Config) UpSeconds() int32 {
+	return parseInt32(Options(c.Main.Keys["startup"], "order")["up"], 0)
+}
 
 var onbootDelay = regexp.MustCompile(`(?m)^startall-onboot-delay:\s*(\d+)`)
 
 // OnbootDelay returns the seconds that a node's configuration puts before the start of the first VM.
 func OnbootDelay(text []byte) int32 {
 	if m := onbootDelay.FindSubmatch(text); m != nil {
-		return number(string(m[1]), 0)
+		return parseInt32(string(m[1]), 0)
 	}
 	return 0
 }

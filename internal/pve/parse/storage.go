@@ -104,12 +104,12 @@ func Storages(text []byte) []StorageConfig {
 		}
 		if s != nil {
 			key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
-			s.set(key, strings.TrimSpace(value))
+			s.applyLine(key, strings.TrimSpace(value))
 		}
 	}
 
 	for i := range all {
-		all[i].complete()
+		all[i].fillDefaults()
 		if base := slices.IndexFunc(all, func(s StorageConfig) bool { return s.Name == all[i].Base }); base >= 0 {
 			all[i].Server = all[base].Server
 			all[i].Servers = all[base].Servers
@@ -118,8 +118,8 @@ func Storages(text []byte) []StorageConfig {
 	return withLocal(all)
 }
 
-// set applies one line of a storage's section.
-func (s *StorageConfig) set(key, value string) {
+// applyLine applies one line of a storage's section.
+func (s *StorageConfig) applyLine(key, value string) {
 	switch key {
 	case "path":
 		s.Path = value
@@ -130,10 +130,10 @@ func (s *StorageConfig) set(key, value string) {
 	case "thinpool":
 		s.ThinPool = value
 	case "content":
-		s.Content = list(value)
+		s.Content = splitList(value)
 	case "content-dirs":
 		s.Folders = map[string]string{}
-		for _, one := range list(value) {
+		for _, one := range splitList(value) {
 			if content, folder, ok := strings.Cut(one, "="); ok {
 				s.Folders[content] = folder
 			}
@@ -146,7 +146,7 @@ func (s *StorageConfig) set(key, value string) {
 	case "server2", "monhost":
 		s.Servers = append(s.Servers, addressesIn(value)...)
 	case "nodes":
-		s.Nodes = list(value)
+		s.Nodes = splitList(value)
 	case "disable":
 		s.Disabled = value == "" || parseBool(value)
 	case "shared":
@@ -167,8 +167,8 @@ func (s *StorageConfig) set(key, value string) {
 	}
 }
 
-// complete fills in the storage type's defaults.
-func (s *StorageConfig) complete() {
+// fillDefaults fills in the storage type's defaults.
+func (s *StorageConfig) fillDefaults() {
 	if p, known := plugins[s.Type]; s.Content == nil && known {
 		s.Content = slices.Clone(p.content)
 	} else if s.Content == nil {
@@ -229,7 +229,7 @@ func (s StorageConfig) Templates() bool { return plugins[s.Type].templates }
 // Renames reports whether the storage can reassign a disk to another VM, which renames the volume.
 func (s StorageConfig) Renames() bool { return plugins[s.Type].renames }
 
-func list(s string) []string {
+func splitList(s string) []string {
 	return strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' || r == ';' })
 }
 
@@ -283,7 +283,7 @@ func PvesmList(out string) []ListedVolume {
 		v := ListedVolume{Volid: f[0], Format: f[1], Type: f[2]}
 		v.SizeBytes, _ = strconv.ParseInt(f[3], 10, 64)
 		if len(f) > 4 {
-			v.VMID = number(f[4], 0)
+			v.VMID = parseInt32(f[4], 0)
 		}
 		all = append(all, v)
 	}

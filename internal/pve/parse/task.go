@@ -50,7 +50,7 @@ func (u UPID) VMIDs() []int32 {
 	var ids []int32
 	if m := taskID.FindStringSubmatch(u.ID); m != nil {
 		for _, text := range m[1:] {
-			if id := number(text, 0); id != 0 {
+			if id := parseInt32(text, 0); id != 0 {
 				ids = append(ids, id)
 			}
 		}

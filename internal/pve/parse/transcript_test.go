@@ -61,8 +61,8 @@ func allTranscripts(t *testing.T) []transcript {
 	return all
 }
 
-// golden compares text with a file, or writes it with -update.
-func golden(t *testing.T, name, got string) {
+// checkGolden compares text with a file, or writes it with -update.
+func checkGolden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	if *update {

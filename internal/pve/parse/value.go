@@ -26,15 +26,17 @@ var unnamed = map[string]string{
 }
 
 // Same reports whether two values mean the same to Proxmox.
-func Same(name, a, b string) bool { return a == b || maps.Equal(meaning(name, a), meaning(name, b)) }
+func Same(name, a, b string) bool {
+	return a == b || maps.Equal(nonDefaultProperties(name, a), nonDefaultProperties(name, b))
+}
 
 // Includes reports whether have says all that want says. A property string may have more properties.
 func Includes(name, have, want string) bool {
 	if have == "" || want == "" {
 		return Same(name, have, want)
 	}
-	has := properties(name, have)
-	for property, value := range properties(name, want) {
+	has := splitProperties(name, have)
+	for property, value := range splitProperties(name, want) {
 		if cmp.Or(has[property], defaults[property]) != value {
 			return false
 		}
@@ -47,25 +49,25 @@ func HotPlugged(value string) []string {
 	if value == "" || value == "1" {
 		value = "network,disk,usb"
 	}
-	return slices.DeleteFunc(members(value), func(kind string) bool { return kind == "0" })
+	return slices.DeleteFunc(sortedItems(value), func(kind string) bool { return kind == "0" })
 }
 
-// meaning returns a value's properties without those that have their default.
-func meaning(name, value string) map[string]string {
-	all := properties(name, value)
+// nonDefaultProperties returns a value's properties without those that have their default.
+func nonDefaultProperties(name, value string) map[string]string {
+	all := splitProperties(name, value)
 	maps.DeleteFunc(all, func(property, v string) bool { return v == defaults[cmp.Or(property, name)] })
 	return all
 }
 
-// properties splits a value into its properties, each in one spelling. The unnamed one has the key "".
-func properties(name, value string) map[string]string {
+// splitProperties splits a value into its properties, each in one spelling. The unnamed one has the key "".
+func splitProperties(name, value string) map[string]string {
 	switch name {
 	case "args":
 		return map[string]string{"": value}
 	case "hotplug":
 		return map[string]string{"": strings.Join(HotPlugged(value), ",")}
 	case "affinity":
-		return map[string]string{"": strings.Join(members(value), ",")}
+		return map[string]string{"": strings.Join(sortedItems(value), ",")}
 	}
 
 	all := map[string]string{}
@@ -77,13 +79,13 @@ func properties(name, value string) map[string]string {
 		} else if property == unnamed[strings.TrimRight(name, "0123456789")] {
 			property = ""
 		}
-		all[property] = spelling(cmp.Or(property, name), v)
+		all[property] = canonicalSpelling(cmp.Or(property, name), v)
 	}
 	return all
 }
 
-// spelling returns one spelling for each boolean, number and list.
-func spelling(name, value string) string {
+// canonicalSpelling returns one spelling for each boolean, number and list.
+func canonicalSpelling(name, value string) string {
 	switch strings.ToLower(value) {
 	case "on", "yes", "true":
 		return "1"
@@ -91,7 +93,7 @@ func spelling(name, value string) string {
 		return "0"
 	}
 	if slices.Contains([]string{"flags", "trunks", "cpus", "hostnodes"}, name) {
-		return strings.Join(members(value), ";")
+		return strings.Join(sortedItems(value), ";")
 	}
 	if n, err := strconv.ParseFloat(value, 64); err == nil && strings.Contains(value, ".") {
 		return strconv.FormatFloat(n, 'f', -1, 64)
@@ -99,8 +101,8 @@ func spelling(name, value string) string {
 	return value
 }
 
-// members returns the sorted members of a list.
-func members(list string) []string {
+// sortedItems returns the sorted members of a list.
+func sortedItems(list string) []string {
 	all := strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ';' || r == ' ' })
 	slices.Sort(all)
 	return slices.Compact(all)

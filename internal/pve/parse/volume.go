@@ -42,18 +42,18 @@ func Owner(volid string) int32 {
 	if m == nil {
 		m = inPool.FindStringSubmatch(name)
 	}
-	return vmid(m)
+	return matchVMID(m)
 }
 
 // HasGeneratedName reports whether a disk image has a name that Proxmox generates, with its owner's VMID. An
 // image with any other name was put there by hand.
 func HasGeneratedName(volid string) bool {
 	owner := Owner(volid)
-	return owner != 0 && vmid(givenName.FindStringSubmatch(path.Base(strings.TrimPrefix(volid, Storage(volid)+":")))) == owner
+	return owner != 0 && matchVMID(givenName.FindStringSubmatch(path.Base(strings.TrimPrefix(volid, Storage(volid)+":")))) == owner
 }
 
-// vmid returns the first submatch as a number, or 0 if there is none.
-func vmid(match []string) int32 {
+// matchVMID returns the first submatch as a number, or 0 if there is none.
+func matchVMID(match []string) int32 {
 	if match == nil {
 		return 0
 	}

@@ -25,9 +25,9 @@ func Votes(out string) *homelabv1.Votes {
 		said, _, _ := strings.Cut(strings.TrimSpace(out), "\n")
 		return &homelabv1.Votes{Known: fact.Unknownf("corosync-quorumtool -s shows no votes (%q)", said)}
 	}
-	votes := &homelabv1.Votes{Known: fact.Yes(""), Own: number(own[1], 0), Total: number(total[1], 0), Needed: number(needed[1], 0)}
+	votes := &homelabv1.Votes{Known: fact.Yes(""), Own: parseInt32(own[1], 0), Total: parseInt32(total[1], 0), Needed: parseInt32(needed[1], 0)}
 	if m := qdeviceVotes.FindStringSubmatch(out); m != nil {
-		votes.Qdevice = number(m[1], 0)
+		votes.Qdevice = parseInt32(m[1], 0)
 	}
 	return votes
 }

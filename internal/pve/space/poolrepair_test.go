@@ -8,7 +8,7 @@ import (
 )
 
 // The figures are those of a real pool after its lvextend.
-func TestAPoolThatStaysReadOnlyNeedsARepair(t *testing.T) {
+func TestPoolThatStaysReadOnlyNeedsRepair(t *testing.T) {
 	for _, readOnly := range []bool{true, false} {
 		lack := ShortageOf(&homelabv1.ThinPool{Name: "pve/data", MetadataPercent: 98.58, MetadataBytes: 16 << 20, ThresholdPercent: 100, ReadOnly: readOnly})
 		if strings.Contains(lack.Why, "lvconvert --repair pve/data") != readOnly {

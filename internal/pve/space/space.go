@@ -37,15 +37,15 @@ func SystemDisk(p homelabv1.Provisioning, linked bool, size, image int64) int64 
 	if linked {
 		p = homelabv1.Provisioning_PROVISIONING_THIN
 	}
-	return needs(p, size, image)
+	return bytesNeeded(p, size, image)
 }
 
 // DataDisk returns the bytes that a new data disk needs. Proxmox allocates data disks in whole GiB.
 func DataDisk(p homelabv1.Provisioning, size int64) int64 {
-	return needs(p, (size+1<<30-1)>>30<<30, 0)
+	return bytesNeeded(p, (size+1<<30-1)>>30<<30, 0)
 }
 
-func needs(p homelabv1.Provisioning, size, content int64) int64 {
+func bytesNeeded(p homelabv1.Provisioning, size, content int64) int64 {
 	if p == homelabv1.Provisioning_PROVISIONING_THIN {
 		return min(size, content+firstWrites)
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/space"
 )
 
-func TestWhatADiskNeedsAndFrees(t *testing.T) {
+func TestDiskSpaceNeededAndFreed(t *testing.T) {
 	const gib = 1 << 30
 	for _, c := range []struct {
 		name         string

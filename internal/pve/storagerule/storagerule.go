@@ -29,7 +29,7 @@ func isOwn(s *homelabv1.Storage) bool { return !s.GetShared() }
 
 func allowsSnippets(s *homelabv1.Storage) bool { return slices.Contains(s.GetContent(), "snippets") }
 
-func named(name string) func(*homelabv1.Storage) bool {
+func hasName(name string) func(*homelabv1.Storage) bool {
 	return func(s *homelabv1.Storage) bool { return s.GetName() == name }
 }
 
@@ -41,15 +41,15 @@ func ForDisks(host *homelabv1.Observation) []*homelabv1.Storage {
 
 // ForImages returns a host's candidates for image files: local, or else its own directories, or else the shared ones.
 func ForImages(host *homelabv1.Observation) []*homelabv1.Storage {
-	return candidates(host, IsFolder, named("local"), isOwn)
+	return candidates(host, IsFolder, hasName("local"), isOwn)
 }
 
 // ForSnippets returns a host's candidates for snippets. images names its storage for image files.
 func ForSnippets(host *homelabv1.Observation, images string) []*homelabv1.Storage {
-	all := candidates(host, allowsSnippets, named(images), isOwn)
+	all := candidates(host, allowsSnippets, hasName(images), isOwn)
 	// No VM starts without its snippet, so that must not depend on a NAS. The plan adds the content.
 	if hasOwn := len(all) == 1 && isOwn(all[0]); !hasOwn && host.GetAllowsContent() {
-		return candidates(host, IsFolder, named("local"), named(images), isOwn)
+		return candidates(host, IsFolder, hasName("local"), hasName(images), isOwn)
 	}
 	return all
 }

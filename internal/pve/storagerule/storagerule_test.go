@@ -16,7 +16,7 @@ func storage(name, kind, content string, free int64) *homelabv1.Storage {
 	}
 }
 
-func TestWhichStoragesAreChosen(t *testing.T) {
+func TestStorageSelection(t *testing.T) {
 	const gib = 1 << 30
 	off := storage("tank", "zfspool", "images", 0)
 	off.Active = fact.No("")

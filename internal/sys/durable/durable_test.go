@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/sys/durable"
 )
 
-func TestAFileIsReplacedWholeAndNothingIsLeftBeside(t *testing.T) {
+func TestFileIsReplacedAtomicallyWithoutLeftovers(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "intent.json")
 	for _, text := range []string{"a longer first text", "second"} {

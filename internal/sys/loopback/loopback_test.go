@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestANetworkHasOneOwnerAtATime(t *testing.T) {
+func TestNetworkHasOneOwnerAtATime(t *testing.T) {
 	first, err := Pick()
 	if err != nil {
 		t.Fatal(err)
@@ -16,7 +16,7 @@ func TestANetworkHasOneOwnerAtATime(t *testing.T) {
 	}
 }
 
-func TestNoNetworkIsPickedTwice(t *testing.T) {
+func TestNetworkIsNeverPickedTwice(t *testing.T) {
 	// By chance alone, two of so many would be the same in 99 runs of 100.
 	picked := map[string]bool{}
 	for range 600 {

@@ -47,12 +47,12 @@ func (l *Limiter) Report(key string, report, rest func(count int)) {
 
 	l.seen[key] = &event{report: report}
 	l.mu.Unlock()
-	time.AfterFunc(interval, func() { l.next(key) })
+	time.AfterFunc(interval, func() { l.endInterval(key) })
 	report(1)
 }
 
-// next runs at the end of each interval. It forgets an event that did not happen again.
-func (l *Limiter) next(key string) {
+// endInterval runs at the end of each interval. It forgets an event that did not happen again.
+func (l *Limiter) endInterval(key string) {
 	l.mu.Lock()
 	known := l.seen[key]
 	n := known.count
@@ -63,6 +63,6 @@ func (l *Limiter) next(key string) {
 	}
 	known.count = 0
 	l.mu.Unlock()
-	time.AfterFunc(interval, func() { l.next(key) })
+	time.AfterFunc(interval, func() { l.endInterval(key) })
 	known.report(n)
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestTheSameEventIsReportedOnceAMinuteWithACount(t *testing.T) {
+func TestRepeatedEventIsLoggedOnceAMinuteWithCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l Limiter
 		var mu sync.Mutex
@@ -42,13 +42,13 @@ func TestTheSameEventIsReportedOnceAMinuteWithACount(t *testing.T) {
 
 		time.Sleep(2 * interval)
 		synctest.Wait()
-		if remembered(&l) != 0 {
-			t.Errorf("%d are still remembered", remembered(&l))
+		if countRemembered(&l) != 0 {
+			t.Errorf("%d are still remembered", countRemembered(&l))
 		}
 	})
 }
 
-func remembered(l *Limiter) int {
+func countRemembered(l *Limiter) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.seen)
@@ -68,7 +68,7 @@ func TestManyDifferentEventsDoNotFillTheMemory(t *testing.T) {
 		}
 
 		mu.Lock()
-		if n := remembered(&l); n > maxKeys+1 {
+		if n := countRemembered(&l); n > maxKeys+1 {
 			t.Errorf("%d keys are remembered, want at most %d", n, maxKeys+1)
 		}
 		if rest != 1 {
@@ -78,7 +78,7 @@ func TestManyDifferentEventsDoNotFillTheMemory(t *testing.T) {
 
 		time.Sleep(3 * interval)
 		synctest.Wait()
-		if got := remembered(&l); got != 0 {
+		if got := countRemembered(&l); got != 0 {
 			t.Errorf("keys remembered later = %v, want 0", got)
 		}
 		if want := 10*maxKeys - maxKeys; rest != want {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAShellReadsEachWordAsItIs(t *testing.T) {
+func TestShellReadsEachWordUnchanged(t *testing.T) {
 	argv := []string{"printf", "%s|", "", "a b", "it's", `$HOME "x" \n`, "`id`; rm -rf /", "two\nlines", "-n", "*"}
 	out, err := exec.Command("sh", "-c", Line(argv)).Output()
 	if err != nil {
@@ -16,7 +16,7 @@ func TestAShellReadsEachWordAsItIs(t *testing.T) {
 	}
 }
 
-func TestOnlyWordsThatNeedQuotesAreTypedWithThem(t *testing.T) {
+func TestWordsAreQuotedOnlyIfNeeded(t *testing.T) {
 	if got, want := Typed([]string{"qm", "set", "201", "--description", "it's mine", ""}), `qm set 201 --description 'it'\''s mine' ''`; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}

@@ -36,7 +36,7 @@ var overdue sync.Map
 func Call[T any](folder string, limit time.Duration, access func() (T, error)) (none T, _ error) {
 	if earlier, ok := overdue.Load(folder); ok {
 		if !earlier.(*call).endsWithin(limit) {
-			return none, hangs(folder)
+			return none, hangError(folder)
 		}
 		overdue.CompareAndDelete(folder, earlier)
 	}
@@ -51,7 +51,7 @@ func Call[T any](folder string, limit time.Duration, access func() (T, error)) (
 
 	if !c.endsWithin(limit) {
 		overdue.Store(folder, c)
-		return none, hangs(folder)
+		return none, hangError(folder)
 	}
 	return value, err
 }
@@ -62,7 +62,7 @@ func Do(folder string, limit time.Duration, access func() error) error {
 	return err
 }
 
-func hangs(folder string) error {
+func hangError(folder string) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "%s %w", folder, ErrHangs)
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-func TestAHungFolderCostsOneWaitAndOneThread(t *testing.T) {
+func TestHungFolderCostsOneWaitAndOneThread(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		back := make(chan struct{})
 		began := time.Now()

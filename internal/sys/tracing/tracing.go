@@ -39,7 +39,7 @@ var tracer trace.Tracer
 
 // Start enables tracing if the environment configures it. stop flushes the remaining spans.
 func Start(ctx context.Context, program string, log *slog.Logger) (stop func()) {
-	if !wanted(os.Getenv) {
+	if !isEnabled(os.Getenv) {
 		return func() {}
 	}
 
@@ -68,7 +68,7 @@ func Start(ctx context.Context, program string, log *slog.Logger) (stop func()) 
 	}
 }
 
-func wanted(env func(string) string) bool {
+func isEnabled(env func(string) string) bool {
 	return env("OTEL_EXPORTER_OTLP_ENDPOINT")+env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") != "" &&
 		!strings.EqualFold(env("OTEL_SDK_DISABLED"), "true") && env("OTEL_TRACES_EXPORTER") != "none"
 }
@@ -92,7 +92,7 @@ type Span struct {
 }
 
 // Root starts a new trace, and returns its root span.
-func Root(name string) Span { return begin(context.Background(), name, time.Now()) }
+func Root(name string) Span { return startSpan(context.Background(), name, time.Now()) }
 
 // From returns the span in ctx. In a gRPC handler, that is the caller's span.
 func From(ctx context.Context) Span {
@@ -102,7 +102,7 @@ func From(ctx context.Context) Span {
 	return Span{context: trace.SpanContextFromContext(ctx)}
 }
 
-func begin(ctx context.Context, name string, at time.Time, pairs ...string) Span {
+func startSpan(ctx context.Context, name string, at time.Time, pairs ...string) Span {
 	if tracer == nil {
 		return Span{}
 	}
@@ -121,14 +121,14 @@ func (s Span) Child(name string, pairs ...string) Span {
 	if !s.context.IsValid() {
 		return Span{}
 	}
-	return begin(s.In(context.Background()), name, time.Now(), pairs...)
+	return startSpan(s.In(context.Background()), name, time.Now(), pairs...)
 }
 
 // RecordChild records a child span that has just ended and lasted for took. text is its error message, or
 // "" for success.
 func (s Span) RecordChild(name string, took time.Duration, text string, pairs ...string) {
 	if s.context.IsValid() {
-		begin(s.In(context.Background()), name, time.Now().Add(-took), pairs...).finish(text)
+		startSpan(s.In(context.Background()), name, time.Now().Add(-took), pairs...).finish(text)
 	}
 }
 
@@ -170,10 +170,10 @@ func DialOptions() []grpc.DialOption {
 	}
 	return []grpc.DialOption{
 		grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			return invoke(outgoing(ctx), method, req, reply, conn, opts...)
+			return invoke(outgoingContext(ctx), method, req, reply, conn, opts...)
 		}),
 		grpc.WithChainStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-			return open(outgoing(ctx), desc, conn, method, opts...)
+			return open(outgoingContext(ctx), desc, conn, method, opts...)
 		}),
 	}
 }
@@ -185,10 +185,10 @@ func ServerOptions() []grpc.ServerOption {
 	}
 	return []grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-			return next(incoming(ctx), req)
+			return next(incomingContext(ctx), req)
 		}),
 		grpc.ChainStreamInterceptor(func(srv any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-			return next(srv, tracedStream{stream, incoming(stream.Context())})
+			return next(srv, tracedStream{stream, incomingContext(stream.Context())})
 		}),
 	}
 }
@@ -212,7 +212,7 @@ func (c carrier) Keys() (keys []string) {
 	return keys
 }
 
-func outgoing(ctx context.Context) context.Context {
+func outgoingContext(ctx context.Context) context.Context {
 	if !trace.SpanContextFromContext(ctx).IsValid() {
 		return ctx
 	}
@@ -225,7 +225,7 @@ func outgoing(ctx context.Context) context.Context {
 	return metadata.NewOutgoingContext(ctx, md)
 }
 
-func incoming(ctx context.Context) context.Context {
+func incomingContext(ctx context.Context) context.Context {
 	md, _ := metadata.FromIncomingContext(ctx)
 	return propagation.TraceContext{}.Extract(ctx, carrier(md))
 }

@@ -20,7 +20,7 @@ import (
 var quiet = slog.New(slog.DiscardHandler)
 
 // The other side of a call gets the span of the caller, and all spans arrive at the collector.
-func TestATraceGoesThroughTwoProcesses(t *testing.T) {
+func TestTraceSpansTwoProcesses(t *testing.T) {
 	type span struct{ Parent, Error string }
 	got := make(map[string]span)
 	ids := map[string]string{"": ""}
@@ -46,8 +46,8 @@ func TestATraceGoesThroughTwoProcesses(t *testing.T) {
 	defer func() { tracer = nil }()
 
 	command := Root("hlctl apply")
-	sent, _ := metadata.FromOutgoingContext(outgoing(command.In(t.Context())))
-	arrived := incoming(metadata.NewIncomingContext(context.Background(), sent))
+	sent, _ := metadata.FromOutgoingContext(outgoingContext(command.In(t.Context())))
+	arrived := incomingContext(metadata.NewIncomingContext(context.Background(), sent))
 	step := From(arrived).Child("step create", "guest", "k3s-1", "host", "")
 	step.RecordChild("qm create", time.Second, "exit 255: no space\nthe log of a guest")
 	step.End(nil)
@@ -66,7 +66,7 @@ func TestATraceGoesThroughTwoProcesses(t *testing.T) {
 	}
 }
 
-func TestWithoutTheVariablesNothingIsRecordedOrCarried(t *testing.T) {
+func TestTracingIsOffWithoutVariables(t *testing.T) {
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "")
 	Start(t.Context(), "test", quiet)()
 	s := Root("hlctl apply")
@@ -83,7 +83,7 @@ func TestWithoutTheVariablesNothingIsRecordedOrCarried(t *testing.T) {
 		"disabled":    {"OTEL_EXPORTER_OTLP_ENDPOINT": "http://127.0.0.1:4318", "OTEL_SDK_DISABLED": "true"},
 		"no exporter": {"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": "http://127.0.0.1:4318", "OTEL_TRACES_EXPORTER": "none"},
 	} {
-		if wanted(func(key string) string { return env[key] }) {
+		if isEnabled(func(key string) string { return env[key] }) {
 			t.Errorf("%s: tracing is on, want it off", name)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-func TestUntilEndsWithItsConditionItsLimitOrItsContext(t *testing.T) {
+func TestUntilEndsWithConditionTimeoutOrContext(t *testing.T) {
 	for name, tc := range map[string]struct {
 		holdsAfter, limit, cancelAfter, took time.Duration
 		want                                 bool

@@ -37,7 +37,7 @@ func TestSpan(t *testing.T) {
 	}
 }
 
-func TestAClockShowsMinutesAndHoursWhenThereAreAny(t *testing.T) {
+func TestClockShowsMinutesAndHoursIfAny(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		-time.Second: "0:00", 5500 * time.Millisecond: "0:06", 12*time.Minute + 30*time.Second: "12:30",
 		time.Hour + 2*time.Minute + 3*time.Second: "1:02:03",

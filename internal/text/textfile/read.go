@@ -43,7 +43,7 @@ func ReadRaw(name string) ([]byte, error) { return ReadAtMost(name, MaxBytes) }
 // ReadAtMost reads a file, a pipe or a device without decoding it. Its errors are an *fs.PathError,
 // which may wrap a *TooLargeError or ErrNoWriter.
 func ReadAtMost(name string, limit int64) ([]byte, error) {
-	f, err := open(name, writerWait)
+	f, err := openWithTimeout(name, writerWait)
 	if err != nil {
 		return nil, err
 	}
@@ -63,8 +63,8 @@ func ReadFrom(r io.Reader, name string, limit int64) ([]byte, error) {
 	return data, nil
 }
 
-// open is os.Open with a time limit for named pipes, where os.Open waits until there is a writer.
-func open(name string, wait time.Duration) (*os.File, error) {
+// openWithTimeout is os.Open with a time limit for named pipes, where os.Open waits until there is a writer.
+func openWithTimeout(name string, wait time.Duration) (*os.File, error) {
 	if info, err := os.Stat(name); err != nil || info.Mode()&fs.ModeNamedPipe == 0 {
 		return os.Open(name)
 	}

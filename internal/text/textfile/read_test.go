@@ -11,19 +11,19 @@ import (
 	"time"
 )
 
-func TestADeviceIsNotReadWithoutEnd(t *testing.T) {
+func TestDeviceIsNotReadEndlessly(t *testing.T) {
 	_, err := ReadAtMost("/dev/zero", 64<<10)
 	if want := "read /dev/zero: is larger than the limit of 64 KiB"; err == nil || err.Error() != want {
 		t.Errorf("ReadAtMost = %v, want %q", err, want)
 	}
 }
 
-func TestAPipeIsReadIfItHasAWriter(t *testing.T) {
+func TestPipeIsReadIfItHasAWriter(t *testing.T) {
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := open(pipe, 50*time.Millisecond); !errors.Is(err, ErrNoWriter) {
+	if _, err := openWithTimeout(pipe, 50*time.Millisecond); !errors.Is(err, ErrNoWriter) {
 		t.Errorf("without a writer: %v", err)
 	}
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestATextIsReadHoweverItWasSaved(t *testing.T) {
+func TestTextIsReadHoweverItWasSaved(t *testing.T) {
 	for _, c := range []struct{ name, saved, want string }{
 		{"as it is", "a: 1\r\nb: ü\n", "a: 1\r\nb: ü\n"},
 		{"empty", "", ""},
@@ -29,7 +29,7 @@ func TestATextIsReadHoweverItWasSaved(t *testing.T) {
 	}
 }
 
-func TestAnUnknownEncodingIsNamedWithItsPlace(t *testing.T) {
+func TestUnknownEncodingIsReportedWithPosition(t *testing.T) {
 	text, err := Decode([]byte("a: 1\nb: \"ü # f\xfcr\"\nc: \xfc\n"))
 	var unknown *Error
 	if !errors.As(err, &unknown) || *unknown != (Error{Line: 2, Column: 10}) {

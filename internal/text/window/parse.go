@@ -28,19 +28,19 @@ func Parse(text string) (*Window, error) {
 		return nil, errors.New("write the days, the time and the time zone")
 	}
 
-	if err := w.readDays(plain(found[1])); err != nil {
+	if err := w.readDays(normalize(found[1])); err != nil {
 		return nil, err
 	}
 	if err := w.readZone(found[3]); err != nil {
 		return nil, err
 	}
-	if err := w.readTimes(strings.ReplaceAll(plain(found[2]), " ", "")); err != nil {
+	if err := w.readTimes(strings.ReplaceAll(normalize(found[2]), " ", "")); err != nil {
 		return nil, err
 	}
 	return w, nil
 }
 
-func plain(text string) string { return separators.Replace(strings.ToLower(text)) }
+func normalize(text string) string { return separators.Replace(strings.ToLower(text)) }
 
 func (w *Window) readDays(text string) error {
 	if text == "daily" || text == "every day" {

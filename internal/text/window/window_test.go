@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestAWindowBelongsToTheDayOnWhichItOpens(t *testing.T) {
+func TestWindowBelongsToItsOpeningDay(t *testing.T) {
 	for _, tc := range []struct{ text, at, closes string }{
 		{Example, "2027-01-03T02:00:00Z", "2027-01-03T05:00:00Z"},
 		{Example, "2027-01-03T01:59:59Z", ""},
@@ -54,7 +54,7 @@ func TestParseRejectsAmbiguousWindows(t *testing.T) {
 	}
 }
 
-func TestAWindowSaysHowItWasRead(t *testing.T) {
+func TestWindowSaysHowItWasParsed(t *testing.T) {
 	now := time.Date(2027, 3, 24, 12, 0, 0, 0, time.UTC) // the Wednesday before summer time
 	for text, want := range map[string]string{
 		"Sunday 03:00 - 06:00 europe/berlin": "opens next on Sun 2027-03-28 at 03:00 (UTC+02:00), for 3 h",

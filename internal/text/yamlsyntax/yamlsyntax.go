@@ -75,7 +75,7 @@ func Explain(data []byte, err error, isTop func(key string) bool) []Mistake {
 		if strings.HasPrefix(said, "mapping values") && twoKeys.Match(line) && !bytes.Contains(line, []byte("{")) {
 			f.Message = "this line has two colons: write the value in quotes, or begin a new line"
 		}
-		if i, mistake := mistakeAbove(lines, n-1, f.Message, isTop); mistake != "" {
+		if i, mistake := findEarlierMistake(lines, n-1, f.Message, isTop); mistake != "" {
 			f.Line = i + 1
 			f.Column = indentOf(lines[i]) + 1
 			f.Message = mistake
@@ -86,8 +86,8 @@ func Explain(data []byte, err error, isTop func(key string) bool) []Mistake {
 
 func indentOf(line []byte) int { return len(line) - len(bytes.TrimLeft(line, " ")) }
 
-// mistakeAbove finds a mistake that the parser only notices at a later line. Lines count from 0.
-func mistakeAbove(lines [][]byte, noticed int, message string, isTop func(string) bool) (line int, mistake string) {
+// findEarlierMistake finds a mistake that the parser only notices at a later line. Lines count from 0.
+func findEarlierMistake(lines [][]byte, noticed int, message string, isTop func(string) bool) (line int, mistake string) {
 	for i := noticed - 1; i >= 0; i-- {
 		if m := openQuote.FindSubmatch(lines[i]); m != nil {
 			closed := slices.Clone(lines)

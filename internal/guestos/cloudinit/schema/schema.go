@@ -119,9 +119,9 @@ type report struct {
 	corrections map[*yaml.Node]*yaml.Node
 }
 
-// wrongType corrects or reports a node whose type is none of the wanted JSON types.
-func (r *report) wrongType(location []string, want []string) {
-	n, path, key := r.find(location)
+// fixOrReportType corrects or reports a node whose type is none of the wanted JSON types.
+func (r *report) fixOrReportType(location []string, want []string) {
+	n, path, key := r.findNode(location)
 	_, isBool := yamlnode.Value(n).(bool)
 	wants := func(name string) bool { return slices.Contains(want, name) }
 
@@ -162,7 +162,7 @@ var argument = regexp.MustCompile(`^(run|boot)cmd\[\d+\]\[`)
 func (r *report) add(e *jsonschema.ValidationError) {
 	switch e.ErrorKind.(type) {
 	case *kind.AnyOf, *kind.OneOf:
-		r.alternatives(e)
+		r.reportAlternatives(e)
 		return
 	}
 	if len(e.Causes) == 0 {
@@ -173,55 +173,55 @@ func (r *report) add(e *jsonschema.ValidationError) {
 	}
 }
 
-// alternatives reports a value that matches none of the allowed forms. It assumes that the user
+// reportAlternatives reports a value that matches none of the allowed forms. It assumes that the user
 // meant the form that matches most deeply.
-func (r *report) alternatives(e *jsonschema.ValidationError) {
+func (r *report) reportAlternatives(e *jsonschema.ValidationError) {
 	var wanted []string
 	var meant *jsonschema.ValidationError
 	for _, cause := range e.Causes {
-		if t, ok := leaf(cause).ErrorKind.(*kind.Type); ok && depth(cause) == len(e.InstanceLocation) {
+		if t, ok := innermostError(cause).ErrorKind.(*kind.Type); ok && errorDepth(cause) == len(e.InstanceLocation) {
 			wanted = append(wanted, t.Want...)
-		} else if meant == nil || depth(cause) > depth(meant) {
+		} else if meant == nil || errorDepth(cause) > errorDepth(meant) {
 			meant = cause
 		}
 	}
 
-	node, path, _ := r.find(e.InstanceLocation)
+	node, path, _ := r.findNode(e.InstanceLocation)
 	switch {
 	case meant != nil:
 		r.add(meant)
 	case len(wanted) > 0:
-		r.wrongType(e.InstanceLocation, wanted)
+		r.fixOrReportType(e.InstanceLocation, wanted)
 	default:
 		r.faults.Warn(node, path, "does not have the form that cloud-init expects")
 	}
 }
 
-// leaf follows the first cause of each error down to the innermost error.
-func leaf(e *jsonschema.ValidationError) *jsonschema.ValidationError {
+// innermostError follows the first cause of each error down to the innermost error.
+func innermostError(e *jsonschema.ValidationError) *jsonschema.ValidationError {
 	for len(e.Causes) > 0 {
 		e = e.Causes[0]
 	}
 	return e
 }
 
-// depth returns the deepest nesting level that an error or its causes refer to.
-func depth(e *jsonschema.ValidationError) int {
+// errorDepth returns the deepest nesting level that an error or its causes refer to.
+func errorDepth(e *jsonschema.ValidationError) int {
 	deepest := len(e.InstanceLocation)
 	for _, cause := range e.Causes {
-		deepest = max(deepest, depth(cause))
+		deepest = max(deepest, errorDepth(cause))
 	}
 	return deepest
 }
 
 func (r *report) addLeaf(e *jsonschema.ValidationError) {
-	node, path, _ := r.find(e.InstanceLocation)
+	node, path, _ := r.findNode(e.InstanceLocation)
 	switch k := e.ErrorKind.(type) {
 	case *kind.Type:
-		r.wrongType(e.InstanceLocation, k.Want)
+		r.fixOrReportType(e.InstanceLocation, k.Want)
 	case *kind.AdditionalProperties:
 		for _, name := range k.Properties {
-			_, at, key := r.find(append(slices.Clone(e.InstanceLocation), name))
+			_, at, key := r.findNode(append(slices.Clone(e.InstanceLocation), name))
 			r.faults.Warn(key, at, "is not a key that cloud-init knows here")
 			if len(e.InstanceLocation) == 0 {
 				r.faults[len(r.faults)-1].Known = theSchema().keys
@@ -251,9 +251,9 @@ func (r *report) addLeaf(e *jsonschema.ValidationError) {
 	}
 }
 
-// find returns the node at a validation error's location, the node's path, and its key if it is in
+// findNode returns the node at a validation error's location, the node's path, and its key if it is in
 // a mapping.
-func (r *report) find(location []string) (node *yaml.Node, path string, key *yaml.Node) {
+func (r *report) findNode(location []string) (node *yaml.Node, path string, key *yaml.Node) {
 	node = r.root
 	key = r.root
 	for _, part := range location {

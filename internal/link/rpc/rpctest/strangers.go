@@ -28,8 +28,8 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// limit bounds one call: a server that does not answer must not hold up the tests.
-const limit = 10 * time.Second
+// callTimeout bounds one call: a server that does not answer must not hold up the tests.
+const callTimeout = 10 * time.Second
 
 // Server describes the server under test.
 type Server struct {
@@ -91,7 +91,7 @@ func (s Server) call(t *testing.T, creds credentials.TransportCredentials, metho
 // send sends one message to a unary or streaming method, and returns the final status.
 func send(t *testing.T, conn *grpc.ClientConn, method string, message []byte) *status.Status {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
 	defer cancel()
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method,
 		grpc.ForceCodec(raw{}), grpc.MaxCallSendMsgSize(1<<30))
@@ -126,30 +126,30 @@ func (s Server) CheckRejectsUnauthorized(t *testing.T) {
 		})
 	}
 
-	other := authority(t, "another CA")
-	admin := s.person(pki.RoleAdmin)
-	agent := s.certificate(t, s.CA, s.person(pki.RoleAgent))
+	other := newAuthority(t, "another CA")
+	admin := s.userIdentity(pki.RoleAdmin)
+	agent := s.issueCertificate(t, s.CA, s.userIdentity(pki.RoleAgent))
 	strangers := map[string]credentials.TransportCredentials{
 		"without TLS":           insecure.NewCredentials(),
 		"without a certificate": config(),
-		"of another CA":         config(s.certificate(t, other, admin)),
-		"signed by an agent":    config(s.certificate(t, agent, admin)),
-		"expired":               config(s.certificate(t, s.CA, admin, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Second) })),
-		"not valid yet":         config(s.certificate(t, s.CA, admin, func(c *x509.Certificate) { c.NotBefore = time.Now().Add(time.Hour) })),
-		"of another fleet":      config(s.certificate(t, s.CA, pki.Identity{Fleet: "elsewhere", Role: pki.RoleAdmin, Name: "x"})),
-		"of an unknown role":    config(s.certificate(t, s.CA, pki.Identity{Fleet: s.Fleet, Role: "root", Name: "x"})),
-		"of two people": config(s.certificate(t, s.CA, admin, func(c *x509.Certificate) {
-			c.URIs = append(c.URIs, s.person(pki.RoleController).URI())
+		"of another CA":         config(s.issueCertificate(t, other, admin)),
+		"signed by an agent":    config(s.issueCertificate(t, agent, admin)),
+		"expired":               config(s.issueCertificate(t, s.CA, admin, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Second) })),
+		"not valid yet":         config(s.issueCertificate(t, s.CA, admin, func(c *x509.Certificate) { c.NotBefore = time.Now().Add(time.Hour) })),
+		"of another fleet":      config(s.issueCertificate(t, s.CA, pki.Identity{Fleet: "elsewhere", Role: pki.RoleAdmin, Name: "x"})),
+		"of an unknown role":    config(s.issueCertificate(t, s.CA, pki.Identity{Fleet: s.Fleet, Role: "root", Name: "x"})),
+		"of two people": config(s.issueCertificate(t, s.CA, admin, func(c *x509.Certificate) {
+			c.URIs = append(c.URIs, s.userIdentity(pki.RoleController).URI())
 		})),
-		"of nobody":    config(s.certificate(t, s.CA, admin, func(c *x509.Certificate) { c.URIs = nil })),
-		"for a server": config(s.certificate(t, s.CA, admin, func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} })),
+		"of nobody":    config(s.issueCertificate(t, s.CA, admin, func(c *x509.Certificate) { c.URIs = nil })),
+		"for a server": config(s.issueCertificate(t, s.CA, admin, func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} })),
 		"with the older TLS": credentials.NewTLS(&tls.Config{
 			MinVersion: tls.VersionTLS12, MaxVersion: tls.VersionTLS12, RootCAs: ours,
-			Certificates: []tls.Certificate{s.certificate(t, s.CA, admin)}, ServerName: s.Role + ".homelab.internal",
+			Certificates: []tls.Certificate{s.issueCertificate(t, s.CA, admin)}, ServerName: s.Role + ".homelab.internal",
 		}),
 	}
 
-	back := s.certificate(t, s.CA, admin)
+	back := s.issueCertificate(t, s.CA, admin)
 	s.Revoke(pki.Serial(back.Leaf))
 	strangers["taken back"] = config(back)
 	below := sign(t, &x509.Certificate{
@@ -157,7 +157,7 @@ func (s Server) CheckRejectsUnauthorized(t *testing.T) {
 		KeyUsage: x509.KeyUsageCertSign, BasicConstraintsValid: true, IsCA: true, MaxPathLenZero: true,
 	}, &s.CA)
 	s.Revoke(pki.Serial(below.Leaf))
-	strangers["of a CA that was taken back"] = config(s.certificate(t, below, admin))
+	strangers["of a CA that was taken back"] = config(s.issueCertificate(t, below, admin))
 
 	methods := s.methods(t)
 	for who, creds := range strangers {
@@ -174,7 +174,7 @@ func (s Server) CheckRejectsUnauthorized(t *testing.T) {
 	// it.
 	garbage := []byte{0xff, 0xff, 0xff}
 	for _, role := range []string{pki.RoleAdmin, pki.RoleViewer, pki.RoleAgent, pki.RoleController} {
-		conn := s.dial(t, config(s.certificate(t, s.CA, s.person(role))))
+		conn := s.dial(t, config(s.issueCertificate(t, s.CA, s.userIdentity(role))))
 		for _, method := range append([]string{"/" + s.Services[0] + "/NoSuchMethod", "/no.such.Service/Run"}, methods...) {
 			if slices.Contains(rpc.Rules[method].Roles, role) {
 				continue
@@ -199,7 +199,7 @@ func (s Server) CheckServesNoOtherMethods(t *testing.T) {
 		for _, role := range rule.Roles {
 			creds := credentials.NewTLS(&tls.Config{
 				MinVersion: tls.VersionTLS13, RootCAs: ours, ServerName: s.Role + ".homelab.internal",
-				Certificates: []tls.Certificate{s.certificate(t, s.CA, s.person(role))},
+				Certificates: []tls.Certificate{s.issueCertificate(t, s.CA, s.userIdentity(role))},
 			})
 			if end := s.call(t, creds, method, nil); end.Code() != codes.Unimplemented {
 				t.Errorf("%s: %s ended with %s: %s", role, method, end.Code(), end.Message())
@@ -212,7 +212,7 @@ func (s Server) CheckServesNoOtherMethods(t *testing.T) {
 // new certificate. The server must deny each call.
 func (s Server) NotRenewed(t *testing.T, method string) {
 	t.Helper()
-	agent := s.person(pki.RoleAgent)
+	agent := s.userIdentity(pki.RoleAgent)
 	now := time.Now()
 	ended := func(at time.Time) func(*x509.Certificate) {
 		return func(c *x509.Certificate) {
@@ -221,31 +221,31 @@ func (s Server) NotRenewed(t *testing.T, method string) {
 		}
 	}
 
-	back := s.certificate(t, s.CA, agent)
-	ended1 := s.certificate(t, s.CA, agent, ended(now.Add(-time.Hour)))
+	back := s.issueCertificate(t, s.CA, agent)
+	ended1 := s.issueCertificate(t, s.CA, agent, ended(now.Add(-time.Hour)))
 	for _, c := range []tls.Certificate{back, ended1} {
 		s.Revoke(pki.Serial(c.Leaf))
 	}
 
 	strangers := map[string][]tls.Certificate{
 		"without a certificate":      nil,
-		"of another CA":              {s.certificate(t, authority(t, "another CA"), agent)},
-		"signed by an agent":         {s.certificate(t, s.certificate(t, s.CA, agent), agent)},
-		"ended more than a year ago": {s.certificate(t, s.CA, agent, ended(now.Add(-366*24*time.Hour)))},
-		"not valid yet":              {s.certificate(t, s.CA, agent, func(c *x509.Certificate) { c.NotBefore = now.Add(time.Minute) })},
+		"of another CA":              {s.issueCertificate(t, newAuthority(t, "another CA"), agent)},
+		"signed by an agent":         {s.issueCertificate(t, s.issueCertificate(t, s.CA, agent), agent)},
+		"ended more than a year ago": {s.issueCertificate(t, s.CA, agent, ended(now.Add(-366*24*time.Hour)))},
+		"not valid yet":              {s.issueCertificate(t, s.CA, agent, func(c *x509.Certificate) { c.NotBefore = now.Add(time.Minute) })},
 		"taken back":                 {back},
 		"ended and taken back":       {ended1},
-		"of another fleet":           {s.certificate(t, s.CA, pki.Identity{Fleet: "elsewhere", Role: pki.RoleAgent, Name: "x"})},
-		"of an unknown role":         {s.certificate(t, s.CA, pki.Identity{Fleet: s.Fleet, Role: "root", Name: "x"})},
-		"of two":                     {s.certificate(t, s.CA, agent, func(c *x509.Certificate) { c.URIs = append(c.URIs, s.person(pki.RoleController).URI()) })},
-		"of nobody":                  {s.certificate(t, s.CA, agent, func(c *x509.Certificate) { c.URIs = nil })},
-		"for a server":               {s.certificate(t, s.CA, agent, func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} })},
-		"of a CA that poses as a host": {s.certificate(t, s.CA, agent, func(c *x509.Certificate) {
+		"of another fleet":           {s.issueCertificate(t, s.CA, pki.Identity{Fleet: "elsewhere", Role: pki.RoleAgent, Name: "x"})},
+		"of an unknown role":         {s.issueCertificate(t, s.CA, pki.Identity{Fleet: s.Fleet, Role: "root", Name: "x"})},
+		"of two":                     {s.issueCertificate(t, s.CA, agent, func(c *x509.Certificate) { c.URIs = append(c.URIs, s.userIdentity(pki.RoleController).URI()) })},
+		"of nobody":                  {s.issueCertificate(t, s.CA, agent, func(c *x509.Certificate) { c.URIs = nil })},
+		"for a server":               {s.issueCertificate(t, s.CA, agent, func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} })},
+		"of a CA that poses as a host": {s.issueCertificate(t, s.CA, agent, func(c *x509.Certificate) {
 			c.IsCA = true
 			c.BasicConstraintsValid = true
 		})},
-		"an admin": {s.certificate(t, s.CA, s.person(pki.RoleAdmin))},
-		"a viewer": {s.certificate(t, s.CA, s.person(pki.RoleViewer))},
+		"an admin": {s.issueCertificate(t, s.CA, s.userIdentity(pki.RoleAdmin))},
+		"a viewer": {s.issueCertificate(t, s.CA, s.userIdentity(pki.RoleViewer))},
 	}
 
 	for who, certs := range strangers {
@@ -276,7 +276,7 @@ func (s Server) CheckRejectsMalformed(t *testing.T) {
 		}
 		conn, err := grpc.NewClient("passthrough:///"+s.Address, grpc.WithNoProxy(), grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{
 			MinVersion: tls.VersionTLS13, RootCAs: ours, ServerName: s.Role + ".homelab.internal",
-			Certificates: []tls.Certificate{s.certificate(t, s.CA, s.person(roles[0]))},
+			Certificates: []tls.Certificate{s.issueCertificate(t, s.CA, s.userIdentity(roles[0]))},
 		})))
 		if err != nil {
 			t.Fatal(err)
@@ -298,13 +298,13 @@ func (s Server) CheckRejectsMalformed(t *testing.T) {
 	}
 }
 
-func (s Server) person(role string) pki.Identity {
+func (s Server) userIdentity(role string) pki.Identity {
 	return pki.Identity{Fleet: s.Fleet, Role: role, Name: "stranger"}
 }
 
-// certificate returns a certificate for id that issuer signs. It is valid unless a change function
+// issueCertificate returns a certificate for id that issuer signs. It is valid unless a change function
 // breaks it.
-func (s Server) certificate(t *testing.T, issuer tls.Certificate, id pki.Identity, change ...func(*x509.Certificate)) tls.Certificate {
+func (s Server) issueCertificate(t *testing.T, issuer tls.Certificate, id pki.Identity, change ...func(*x509.Certificate)) tls.Certificate {
 	t.Helper()
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: id.Name}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
@@ -317,7 +317,7 @@ func (s Server) certificate(t *testing.T, issuer tls.Certificate, id pki.Identit
 	return sign(t, template, &issuer)
 }
 
-func authority(t *testing.T, name string) tls.Certificate {
+func newAuthority(t *testing.T, name string) tls.Certificate {
 	t.Helper()
 	return sign(t, &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),

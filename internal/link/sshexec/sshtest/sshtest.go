@@ -67,7 +67,7 @@ func Start(t testing.TB, keys ...ssh.Signer) *Server {
 		t.Fatal(err)
 	}
 	s := &Server{keys: keys, listener: l, open: make(map[net.Conn]struct{})}
-	go s.listen()
+	go s.acceptConnections()
 	t.Cleanup(s.Stop)
 	return s
 }
@@ -129,7 +129,7 @@ func (s *Server) Cut() {
 	}
 }
 
-func (s *Server) listen() {
+func (s *Server) acceptConnections() {
 	for {
 		c, err := s.listener.Accept()
 		if err != nil {
@@ -199,19 +199,19 @@ func (s *Server) Serve(c net.Conn) {
 
 	go func() {
 		for r := range reqs {
-			if !s.deaf() {
+			if !s.isHung() {
 				_ = r.Reply(true, nil) // answer keepalives
 			}
 		}
 	}()
 
 	for ch := range chans {
-		if s.deaf() {
+		if s.isHung() {
 			continue
 		}
 		switch ch.ChannelType() {
 		case "session":
-			go s.session(ch)
+			go s.serveSession(ch)
 		case "direct-tcpip":
 			go s.forward(ch)
 		default:
@@ -230,13 +230,13 @@ func (s *Server) drops() bool {
 	return true
 }
 
-func (s *Server) deaf() bool {
+func (s *Server) isHung() bool {
 	s.Lock()
 	defer s.Unlock()
 	return s.Hung
 }
 
-func (s *Server) session(nc ssh.NewChannel) {
+func (s *Server) serveSession(nc ssh.NewChannel) {
 	ch, reqs, err := nc.Accept()
 	if err != nil {
 		return

@@ -218,7 +218,7 @@ func (f *Fleet) Silence() {
 	c.Quorum = 0
 	c.MayFail = 0
 	c.Findings = []*controllerv1.ClusterFinding{{Kind: "unknown", Bad: true, Text: "the k3s API does not answer: " + reason}}
-	f.membersUnknown("the k3s API does not answer: " + reason)
+	f.markNodesUnknown("the k3s API does not answer: " + reason)
 }
 
 // FillEtcd raises the alarm NOSPACE.
@@ -227,7 +227,7 @@ func (f *Fleet) FillEtcd() {
 	c.EtcdAlarms = []string{"NOSPACE"}
 	c.EtcdSpace = &homelabv1.EtcdSpace{Bytes: 2 * gib, UsedBytes: gib / 4, QuotaBytes: 2 * gib}
 	f.Advise("etcd-full", remediation.Defrag.To("to free space"))
-	f.membersUnknown("its Node cannot report while etcd is full")
+	f.markNodesUnknown("its Node cannot report while etcd is full")
 }
 
 // SlowEtcd makes the disk of a server slow.
@@ -235,7 +235,7 @@ func (f *Fleet) SlowEtcd(n int) {
 	f.Guest(n).Look = &homelabv1.GuestLook{K3S: &homelabv1.K3SLook{EtcdDisk: &homelabv1.EtcdDisk{FsyncP99: durationpb.New(time.Second), Slow: true}}}
 }
 
-func (f *Fleet) membersUnknown(reason string) {
+func (f *Fleet) markNodesUnknown(reason string) {
 	for _, g := range f.Status.GetGuests() {
 		if g.GetHealth() == controllerv1.Health_HEALTH_HEALTHY {
 			g.Health = controllerv1.Health_HEALTH_UNKNOWN

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAServerCanStopAndStartAtItsAddress(t *testing.T) {
+func TestServerCanRestartAtItsAddress(t *testing.T) {
 	address := Address(t)
 	for range 2 {
 		if _, err := net.Dial("tcp", address); !errors.Is(err, syscall.ECONNREFUSED) {
@@ -21,7 +21,7 @@ func TestAServerCanStopAndStartAtItsAddress(t *testing.T) {
 	}
 }
 
-func TestNoPortIsHandedOutTwice(t *testing.T) {
+func TestPortIsNeverHandedOutTwice(t *testing.T) {
 	// By chance alone, two of so many would be the same in 99 runs of 100.
 	given := map[string]bool{}
 	for range 400 {
