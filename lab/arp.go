@@ -92,7 +92,7 @@ func (l *Lab) addGuests(macs map[netip.Addr]string, host string) error {
 		var a system.Announcement
 		text, _ := os.ReadFile(system.AnnouncementFile(l.Dir, host, g.vmid)) // missing before its first boot
 		kvm := h.Running(strconv.Itoa(g.vmid))
-		if json.Unmarshal(text, &a) == nil && kvm != 0 && parentOf(a.PID) == kvm && !stopped(a.PID) {
+		if json.Unmarshal(text, &a) == nil && kvm != 0 && parentOf(a.PID) == kvm && !isSuspended(a.PID) {
 			maps.Copy(macs, a.MACs)
 		}
 	}

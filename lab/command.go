@@ -117,7 +117,7 @@ DIR/homelab-N.yaml beside it when hosts were added).`,
 // awaitEnd returns when ctx ends or somebody else has ended the lab.
 func (l *Lab) awaitEnd(ctx context.Context) {
 	for sleep.For(ctx, time.Second) {
-		if list, err := l.processes(l.Dir); err == nil && len(withoutCallers(list)) == 0 {
+		if list, err := l.listProcesses(l.Dir); err == nil && len(withoutCallers(list)) == 0 {
 			return
 		}
 	}
@@ -210,11 +210,11 @@ func furnishCommand() *cobra.Command {
 	cmd.RunE = func(*cobra.Command, []string) error {
 		o.Dir = *dir
 		o.SSHPort = 22
-		l, err := prepare(o)
+		l, err := prepareLab(o)
 		if err != nil {
 			return err
 		}
-		return l.furnish(time.Now())
+		return l.writeSharedFiles(time.Now())
 	}
 	return cmd
 }

@@ -133,7 +133,7 @@ func (s scenario) run(ctx context.Context, bin string) (err error) {
 		err = errors.Join(oerr, removeAll(dir))
 	}()
 
-	if err := d.up(ctx, s.hosts); err != nil {
+	if err := d.startLab(ctx, s.hosts); err != nil {
 		return err
 	}
 	return s.play(d, ctx)
@@ -145,11 +145,11 @@ type demo struct {
 	dir, bin string
 }
 
-// up starts the lab with that many hosts, or adds to it.
-func (d *demo) up(ctx context.Context, hosts int) error {
+// startLab starts the lab with that many hosts, or adds to it.
+func (d *demo) startLab(ctx context.Context, hosts int) error {
 	r, err := d.call(ctx, "hl-lab", "up", "--dir", d.dir, "--hosts", strconv.Itoa(hosts), "--detach")
 	if err == nil && r.exit != 0 {
-		err = r.unexpected()
+		err = r.unexpectedError()
 	}
 	if err != nil {
 		return err
@@ -158,30 +158,30 @@ func (d *demo) up(ctx context.Context, hosts int) error {
 	return err
 }
 
-// called is what a program did.
-type called struct {
+// callResult is what a program did.
+type callResult struct {
 	argv           []string
 	stdout, stderr string
 	exit           int
 }
 
-// unexpected is the error of a command that should have ended otherwise.
-func (c called) unexpected() error {
+// unexpectedError is the error of a command that should have ended otherwise.
+func (c callResult) unexpectedError() error {
 	return fmt.Errorf("%s: exit %d, expected 0\n%s%s", strings.Join(c.argv, " "), c.exit, c.stdout, c.stderr)
 }
 
-// commandLimit bounds each of the demo's commands.
-const commandLimit = 5 * time.Minute
+// commandTimeout bounds each of the demo's commands.
+const commandTimeout = 5 * time.Minute
 
-func (d *demo) call(ctx context.Context, program string, args ...string) (called, error) {
-	ctx, cancel := context.WithTimeout(ctx, commandLimit)
+func (d *demo) call(ctx context.Context, program string, args ...string) (callResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(d.bin, program), args...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	err := cmd.Run()
 
-	c := called{argv: append([]string{program}, args...), stdout: stdout.String(), stderr: stderr.String()}
+	c := callResult{argv: append([]string{program}, args...), stdout: stdout.String(), stderr: stderr.String()}
 	var exit *exec.ExitError
 	if errors.As(err, &exit) && exit.Exited() {
 		c.exit = exit.ExitCode()
@@ -194,18 +194,18 @@ func (d *demo) call(ctx context.Context, program string, args ...string) (called
 }
 
 // hlctl runs hlctl, which must end well.
-func (d *demo) hlctl(ctx context.Context, args ...string) (called, error) {
+func (d *demo) hlctl(ctx context.Context, args ...string) (callResult, error) {
 	c, err := d.call(ctx, "hlctl", append([]string{"--config", d.path("hlctl.yaml")}, args...)...)
 	if err == nil && c.exit != 0 {
-		err = c.unexpected()
+		err = c.unexpectedError()
 	}
 	return c, err
 }
 
-func (d *demo) spec() string { return d.path("homelab.yaml") }
+func (d *demo) specPath() string { return d.path("homelab.yaml") }
 
 // apply makes what the Spec says.
-func (d *demo) apply(ctx context.Context, spec string) (called, error) {
+func (d *demo) apply(ctx context.Context, spec string) (callResult, error) {
 	return d.hlctl(ctx, "apply", "-f", spec, "--yes")
 }
 
@@ -214,11 +214,11 @@ func (d *demo) applyAndSettle(ctx context.Context, spec string, n int) error {
 	if _, err := d.apply(ctx, spec); err != nil {
 		return err
 	}
-	return d.settle(ctx, n)
+	return d.waitUntilHealthy(ctx, n)
 }
 
-// ask reads what hlctl prints as JSON.
-func ask[T any](ctx context.Context, d *demo, args ...string) (T, error) {
+// hlctlJSON reads what hlctl prints as JSON.
+func hlctlJSON[T any](ctx context.Context, d *demo, args ...string) (T, error) {
 	var v T
 	c, err := d.hlctl(ctx, append(args, "-o", "json")...)
 	if err != nil {
@@ -242,12 +242,12 @@ type memberLine struct {
 	Healthy bool   `json:"healthy"`
 }
 
-// settle waits until all n guests are healthy and the servers among them are the
+// waitUntilHealthy waits until all n guests are healthy and the servers among them are the
 // cluster's voters, all healthy, and nobody else.
-func (d *demo) settle(ctx context.Context, n int) error {
+func (d *demo) waitUntilHealthy(ctx context.Context, n int) error {
 	last := errors.New("nothing was seen")
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(300 * time.Millisecond) {
-		last = d.whole(ctx, n)
+		last = d.checkHealthy(ctx, n)
 		if last == nil || ctx.Err() != nil {
 			break
 		}
@@ -255,8 +255,8 @@ func (d *demo) settle(ctx context.Context, n int) error {
 	return last
 }
 
-func (d *demo) whole(ctx context.Context, n int) error {
-	guests, err := ask[[]guestLine](ctx, d, "guests")
+func (d *demo) checkHealthy(ctx context.Context, n int) error {
+	guests, err := hlctlJSON[[]guestLine](ctx, d, "guests")
 	if err != nil {
 		return err
 	}
@@ -269,7 +269,7 @@ func (d *demo) whole(ctx context.Context, n int) error {
 		}
 	}
 
-	members, err := ask[[]memberLine](ctx, d, "k3s", "members")
+	members, err := hlctlJSON[[]memberLine](ctx, d, "k3s", "members")
 	if err != nil {
 		return err
 	}
@@ -282,8 +282,8 @@ func (d *demo) whole(ctx context.Context, n int) error {
 			have++
 		}
 	}
-	if have != servers(n) {
-		return fmt.Errorf("the cluster has %d voting etcd members, not %d", have, servers(n))
+	if have != serverCount(n) {
+		return fmt.Errorf("the cluster has %d voting etcd members, not %d", have, serverCount(n))
 	}
 	return nil
 }
@@ -298,8 +298,8 @@ func (c programCall) String() string {
 	return fmt.Sprintf("%s: %s %s", c.Host, filepath.Base(c.Argv[0]), strings.Join(c.Argv[1:], " "))
 }
 
-// calls are all calls of simulated programs so far.
-func (d *demo) calls() ([]programCall, error) {
+// programCalls are all calls of simulated programs so far.
+func (d *demo) programCalls() ([]programCall, error) {
 	data, err := os.ReadFile(d.path("calls.jsonl"))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -321,13 +321,13 @@ func (d *demo) calls() ([]programCall, error) {
 	return list, nil
 }
 
-// looks are the calls that change nothing.
-var looks = []string{
+// readOnlyCommands are the calls that change nothing.
+var readOnlyCommands = []string{
 	"qm list", "qm status", "qm config", "qm pending", "qm showcmd", "qm listsnapshot", "pvesm status", "pvesm list", "pvesm path",
 	"pvesm extractconfig", "pvesh get", "pveversion",
 }
 
-func (c programCall) changes() bool {
+func (c programCall) isMutating() bool {
 	text := filepath.Base(c.Argv[0]) + " " + strings.Join(c.Argv[1:], " ")
-	return !slices.ContainsFunc(looks, func(l string) bool { return strings.HasPrefix(text+" ", l+" ") })
+	return !slices.ContainsFunc(readOnlyCommands, func(l string) bool { return strings.HasPrefix(text+" ", l+" ") })
 }

@@ -11,12 +11,12 @@ import (
 
 // upgradeCluster raises the version of k3s in the Spec.
 func (d *demo) upgradeCluster(ctx context.Context) error {
-	if _, err := d.apply(ctx, d.spec()); err != nil {
+	if _, err := d.apply(ctx, d.specPath()); err != nil {
 		return err
 	}
 
 	const next = "v1.35.1+k3s1"
-	text, err := os.ReadFile(d.spec())
+	text, err := os.ReadFile(d.specPath())
 	if err != nil {
 		return err
 	}
@@ -26,13 +26,13 @@ func (d *demo) upgradeCluster(ctx context.Context) error {
 	}
 	raised := strings.NewReplacer(d.K3sVersion, next, d.path("files", "k3s")+"}", binary+"}").Replace(string(text))
 	if raised == string(text) {
-		return fmt.Errorf("%s does not name k3s %s", d.spec(), d.K3sVersion)
+		return fmt.Errorf("%s does not name k3s %s", d.specPath(), d.K3sVersion)
 	}
-	if err := os.WriteFile(d.spec(), []byte(raised), 0o600); err != nil {
+	if err := os.WriteFile(d.specPath(), []byte(raised), 0o600); err != nil {
 		return err
 	}
 
-	if err := d.applyAndSettle(ctx, d.spec(), 3); err != nil {
+	if err := d.applyAndSettle(ctx, d.specPath(), 3); err != nil {
 		return err
 	}
 
@@ -59,7 +59,7 @@ func (d *demo) checkNodeVersions(ctx context.Context, version string) (int, erro
 
 // restoreCluster destroys all servers with their disks after a snapshot was taken.
 func (d *demo) restoreCluster(ctx context.Context) error {
-	if _, err := d.apply(ctx, d.spec()); err != nil {
+	if _, err := d.apply(ctx, d.specPath()); err != nil {
 		return err
 	}
 
@@ -79,10 +79,10 @@ func (d *demo) restoreCluster(ctx context.Context) error {
 	if _, err := d.hlctl(ctx, "destroy", "--yes", "--destroy", "homelab"); err != nil {
 		return err
 	}
-	if _, err := d.hlctl(ctx, "k3s", "restore", "photos", "-f", d.spec(), "--yes", "--destroy", "homelab"); err != nil {
+	if _, err := d.hlctl(ctx, "k3s", "restore", "photos", "-f", d.specPath(), "--yes", "--destroy", "homelab"); err != nil {
 		return err
 	}
-	if err := d.settle(ctx, 3); err != nil {
+	if err := d.waitUntilHealthy(ctx, 3); err != nil {
 		return err
 	}
 

@@ -27,7 +27,7 @@ type cluster struct {
 // openCluster takes the certificates out of the first server's files. They are the
 // cluster's, so they stay valid when that server is created again.
 func (d *demo) openCluster() (*cluster, error) {
-	trees, err := d.trees()
+	trees, err := d.guestDirs()
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (d *demo) openCluster() (*cluster, error) {
 	}
 
 	c := &cluster{tls: config, quiet: zap.NewNop()}
-	for i := range servers(d.Hosts) {
+	for i := range serverCount(d.Hosts) {
 		c.all = append(c.all, fmt.Sprintf("https://%s:%d", d.guestAddress(i+1), etcdPort))
 	}
 	c.Client, err = c.dial(c.all...)
@@ -64,12 +64,12 @@ type nodeObject struct {
 }
 
 const (
-	nodesPrefix = "/registry/nodes/"
-	lookLimit   = 20 * time.Second
+	nodesPrefix  = "/registry/nodes/"
+	probeTimeout = 20 * time.Second
 )
 
 func (c *cluster) nodes(ctx context.Context) (map[string]nodeObject, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	r, err := c.Get(ctx, nodesPrefix, clientv3.WithPrefix())
 	if err != nil {
@@ -88,7 +88,7 @@ func (c *cluster) nodes(ctx context.Context) (map[string]nodeObject, error) {
 }
 
 func (c *cluster) members(ctx context.Context) ([]*etcdserverpb.Member, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	r, err := c.MemberList(ctx)
 	if err != nil {
@@ -100,16 +100,16 @@ func (c *cluster) members(ctx context.Context) ([]*etcdserverpb.Member, error) {
 const (
 	// sampleEvery is how often the quorum is looked at.
 	sampleEvery = 250 * time.Millisecond
-	// sampleLimit bounds one probe of one etcd member.
-	sampleLimit = 2 * time.Second
+	// sampleTimeout bounds one probe of one etcd member.
+	sampleTimeout = 2 * time.Second
 	// leaderless is how long an election may take: the lab's etcd has a long timeout.
 	leaderless = 20 * time.Second
 )
 
-// watch samples the etcd members that are not at the broken address until the function it
+// watchQuorum samples the etcd members that are not at the broken address until the function it
 // returns is called, which tells whether they ever lost the quorum: fewer of the
 // voters answered than it takes, or nothing could be read for longer than an election.
-func (c *cluster) watch(ctx context.Context, broken string) (stop func() error) {
+func (c *cluster) watchQuorum(ctx context.Context, broken string) (stop func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	var lost error
@@ -132,7 +132,7 @@ func (c *cluster) watch(ctx context.Context, broken string) (stop func() error) 
 
 		read := time.Now()
 		for ; ctx.Err() == nil && lost == nil; samples++ {
-			ok, err := sample(ctx, others)
+			ok, err := sampleVoters(ctx, others)
 			if ok {
 				read = time.Now()
 			}
@@ -160,13 +160,13 @@ func (c *cluster) watch(ctx context.Context, broken string) (stop func() error) 
 	}
 }
 
-// sample counts the voters that answer among the others. Whether etcd can be read is
+// sampleVoters counts the voters that answer among the others. Whether etcd can be read is
 // told apart: during an election it cannot, and has its quorum.
-func sample(ctx context.Context, others []*clientv3.Client) (read bool, err error) {
+func sampleVoters(ctx context.Context, others []*clientv3.Client) (read bool, err error) {
 	answered := 0
 	voters := 0
 	for _, o := range others {
-		octx, cancel := context.WithTimeout(ctx, sampleLimit)
+		octx, cancel := context.WithTimeout(ctx, sampleTimeout)
 		if _, err := o.Status(octx, o.Endpoints()[0]); err == nil {
 			answered++
 			if list, err := o.MemberList(octx, clientv3.WithSerializable()); err == nil {

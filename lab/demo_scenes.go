@@ -14,8 +14,8 @@ import (
 	"strings"
 )
 
-// configurations are the VMs' files of all hosts, by host and VMID.
-func (d *demo) configurations() (map[string]string, error) {
+// vmConfigs are the VMs' files of all hosts, by host and VMID.
+func (d *demo) vmConfigs() (map[string]string, error) {
 	all := map[string]string{}
 	for _, host := range d.HostNames() {
 		files, err := filepath.Glob(filepath.Join(d.confDir(host), "*.conf"))
@@ -33,8 +33,8 @@ func (d *demo) configurations() (map[string]string, error) {
 	return all, nil
 }
 
-// visits checks the connections to the hosts' API ports.
-func (d *demo) visits() error {
+// checkNoAPIConnections checks the connections to the hosts' API ports.
+func (d *demo) checkNoAPIConnections() error {
 	for _, host := range d.HostNames() {
 		data, err := os.ReadFile(d.apiConnections(host))
 		if err == nil && len(data) > 0 {
@@ -45,27 +45,27 @@ func (d *demo) visits() error {
 }
 
 func (d *demo) newNode(ctx context.Context) error {
-	if err := d.applyAndSettle(ctx, d.spec(), 3); err != nil {
+	if err := d.applyAndSettle(ctx, d.specPath(), 3); err != nil {
 		return err
 	}
 
-	before, err := d.configurations()
+	before, err := d.vmConfigs()
 	if err != nil {
 		return err
 	}
-	earlier, err := d.calls()
+	earlier, err := d.programCalls()
 	if err != nil {
 		return err
 	}
 
-	if err := d.up(ctx, 4); err != nil {
+	if err := d.startLab(ctx, 4); err != nil {
 		return err
 	}
 	if err := d.applyAndSettle(ctx, d.path("homelab-4.yaml"), 4); err != nil {
 		return err
 	}
 
-	after, err := d.configurations()
+	after, err := d.vmConfigs()
 	if err != nil {
 		return err
 	}
@@ -79,12 +79,12 @@ func (d *demo) newNode(ctx context.Context) error {
 		return fmt.Errorf("there should be one VM more, %s, on vmbr0; there are %v", added, slices.Sorted(maps.Keys(after)))
 	}
 
-	all, err := d.calls()
+	all, err := d.programCalls()
 	if err != nil {
 		return err
 	}
 	for _, c := range all[len(earlier):] {
-		if c.changes() && c.Host != "pve4" {
+		if c.isMutating() && c.Host != "pve4" {
 			return fmt.Errorf("another host was touched: %s", c)
 		}
 	}
@@ -92,15 +92,15 @@ func (d *demo) newNode(ctx context.Context) error {
 }
 
 func (d *demo) secondRun(ctx context.Context) error {
-	if err := d.applyAndSettle(ctx, d.spec(), 5); err != nil {
+	if err := d.applyAndSettle(ctx, d.specPath(), 5); err != nil {
 		return err
 	}
-	earlier, err := d.calls()
+	earlier, err := d.programCalls()
 	if err != nil {
 		return err
 	}
 
-	second, err := d.apply(ctx, d.spec())
+	second, err := d.apply(ctx, d.specPath())
 	if err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func (d *demo) secondRun(ctx context.Context) error {
 		return fmt.Errorf("the second apply says:\n%s%s", second.stdout, second.stderr)
 	}
 
-	third, err := d.hlctl(ctx, "apply", "-f", d.spec(), "--yes", "-o", "json")
+	third, err := d.hlctl(ctx, "apply", "-f", d.specPath(), "--yes", "-o", "json")
 	if err != nil {
 		return err
 	}
@@ -116,19 +116,19 @@ func (d *demo) secondRun(ctx context.Context) error {
 		return fmt.Errorf("its summary counts changes:\n%s", third.stdout)
 	}
 
-	all, err := d.calls()
+	all, err := d.programCalls()
 	if err != nil {
 		return err
 	}
 	for _, c := range all[len(earlier):] {
-		if c.changes() {
+		if c.isMutating() {
 			return fmt.Errorf("something was changed: %s", c)
 		}
 	}
 	return nil
 }
 
-func (c called) didNothing() bool { return strings.Contains(c.stdout+c.stderr, "nothing to do") }
+func (c callResult) didNothing() bool { return strings.Contains(c.stdout+c.stderr, "nothing to do") }
 
 // apiClosed begins with the API's certificate expired, then goes on with the port closed.
 func (d *demo) apiClosed(ctx context.Context) error {
@@ -137,11 +137,11 @@ func (d *demo) apiClosed(ctx context.Context) error {
 			return err
 		}
 	}
-	if _, err := d.apply(ctx, d.spec()); err != nil {
+	if _, err := d.apply(ctx, d.specPath()); err != nil {
 		return err
 	}
 
-	if err := d.up(ctx, 4); err != nil {
+	if err := d.startLab(ctx, 4); err != nil {
 		return err
 	}
 	for _, host := range d.HostNames() {
@@ -160,15 +160,15 @@ func (d *demo) apiClosed(ctx context.Context) error {
 	if !again.didNothing() {
 		return fmt.Errorf("the second apply says:\n%s%s", again.stdout, again.stderr)
 	}
-	return d.visits()
+	return d.checkNoAPIConnections()
 }
 
 func (d *demo) joinCluster(ctx context.Context) error {
-	if err := d.applyAndSettle(ctx, d.spec(), 3); err != nil {
+	if err := d.applyAndSettle(ctx, d.specPath(), 3); err != nil {
 		return err
 	}
 
-	trees, err := d.trees()
+	trees, err := d.guestDirs()
 	if err != nil {
 		return err
 	}
@@ -188,19 +188,19 @@ func (d *demo) joinCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := d.secret(token, trees); err != nil {
+	if err := d.checkTokenNotLeaked(token, trees); err != nil {
 		return err
 	}
 
-	again, err := d.apply(ctx, d.spec())
+	again, err := d.apply(ctx, d.specPath())
 	if err == nil && !again.didNothing() {
 		err = fmt.Errorf("nodes of the cluster were not skipped:\n%s%s", again.stdout, again.stderr)
 	}
 	return err
 }
 
-// trees are the folders with the files of all guests.
-func (d *demo) trees() ([]string, error) {
+// guestDirs are the folders with the files of all guests.
+func (d *demo) guestDirs() ([]string, error) {
 	var list []string
 	for _, host := range d.HostNames() {
 		found, err := d.treesOn(host, "*")
@@ -212,9 +212,9 @@ func (d *demo) trees() ([]string, error) {
 	return list, nil
 }
 
-// secret looks for the token's password in every file of the lab: it may stand in
+// checkTokenNotLeaked looks for the token's password in every file of the lab: it may stand in
 // k3s's own folders of the guests, and for root beside the hosts' snapshots.
-func (d *demo) secret(token []byte, trees []string) error {
+func (d *demo) checkTokenNotLeaked(token []byte, trees []string) error {
 	_, password, ok := bytes.Cut(bytes.TrimSpace(token), []byte("::server:"))
 	if !ok || len(password) < 16 {
 		return errors.New("the server's token has an unknown format")

@@ -13,7 +13,7 @@ import (
 func (d *demo) brokenCertificates(ctx context.Context) error {
 	made, err := d.call(ctx, "hl-lab", "qm", "--dir", d.dir, "pve2", "create", "117", "--name", "photos", "--scsi0", "local-zfs:8", "--net0", "virtio,bridge=vmbr0")
 	if err != nil || made.exit != 0 {
-		return errors.Join(err, made.unexpected())
+		return errors.Join(err, made.unexpectedError())
 	}
 
 	cert, err := d.certificate("pve1")
@@ -65,7 +65,7 @@ func (d *demo) initFrom(ctx context.Context, source ...string) (spec, said strin
 		"--ssh-config", d.path("hosts.ssh_config"),
 	}, source...)...)
 	if err != nil || c.exit != 0 {
-		return "", "", errors.Join(err, c.unexpected())
+		return "", "", errors.Join(err, c.unexpectedError())
 	}
 	text, err := os.ReadFile(file)
 	return string(text), c.stderr, err

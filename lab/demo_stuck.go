@@ -10,14 +10,14 @@ import (
 	"strings"
 )
 
-// breaking is one way in which a guest gets stuck, with words of which apply must say
+// stuckCase is one way in which a guest gets stuck, with words of which apply must say
 // one.
-type breaking struct {
+type stuckCase struct {
 	fault, guest string
 	words        []string
 }
 
-var breakings = []breaking{
+var breakings = []stuckCase{
 	{"guest-stop", "k3s-2", []string{"stopped"}},
 	{"guest-pause", "k3s-3", []string{"paused"}},
 	{"guest-hang", "k3s-1", []string{"neither the QEMU guest agent"}},
@@ -27,19 +27,19 @@ var breakings = []breaking{
 // stuckVM breaks servers one after the other; one apply each time makes the cluster
 // whole again.
 func (d *demo) stuckVM(ctx context.Context) error {
-	text, err := os.ReadFile(d.spec())
+	text, err := os.ReadFile(d.specPath())
 	if err != nil {
 		return err
 	}
 	hasty := strings.Replace(string(text), "unwellAfter: 10s, soak: 2s", "unwellAfter: 3s, soak: 1s", 1)
 	if hasty == string(text) {
-		return fmt.Errorf("%s has other timeouts than expected", d.spec())
+		return fmt.Errorf("%s has other timeouts than expected", d.specPath())
 	}
-	if err := writeFile(d.spec(), []byte(hasty), 0o644); err != nil {
+	if err := writeFile(d.specPath(), []byte(hasty), 0o644); err != nil {
 		return err
 	}
 
-	if err := d.applyAndSettle(ctx, d.spec(), 3); err != nil {
+	if err := d.applyAndSettle(ctx, d.specPath(), 3); err != nil {
 		return err
 	}
 
@@ -56,8 +56,8 @@ func (d *demo) stuckVM(ctx context.Context) error {
 	return nil
 }
 
-func (d *demo) breakOne(ctx context.Context, c *cluster, b breaking) error {
-	before, err := d.portrait(ctx, c, b.guest)
+func (d *demo) breakOne(ctx context.Context, c *cluster, b stuckCase) error {
+	before, err := d.readGuestProperties(ctx, c, b.guest)
 	if err != nil {
 		return err
 	}
@@ -65,8 +65,8 @@ func (d *demo) breakOne(ctx context.Context, c *cluster, b breaking) error {
 		return err
 	}
 
-	watch := c.watch(ctx, before.address)
-	applied, err := d.apply(ctx, d.spec())
+	watch := c.watchQuorum(ctx, before.address)
+	applied, err := d.apply(ctx, d.specPath())
 	lost := watch()
 	if err != nil {
 		return err
@@ -81,18 +81,18 @@ func (d *demo) breakOne(ctx context.Context, c *cluster, b breaking) error {
 		return fmt.Errorf("apply does not name the symptom of %s (%s):\n%s", b.guest, strings.Join(b.words, " or "), said)
 	}
 
-	if err := d.settle(ctx, 3); err != nil {
+	if err := d.waitUntilHealthy(ctx, 3); err != nil {
 		return err
 	}
-	after, err := d.portrait(ctx, c, b.guest)
+	after, err := d.readGuestProperties(ctx, c, b.guest)
 	if err != nil {
 		return err
 	}
 	return before.compareRecreated(after)
 }
 
-// portrait has the properties of a guest that a recreation keeps, and those that it changes.
-type portrait struct {
+// guestProperties has the properties of a guest that a recreation keeps, and those that it changes.
+type guestProperties struct {
 	host, address   string
 	vmid            int
 	mac, uuid, size string
@@ -101,8 +101,8 @@ type portrait struct {
 	members         int
 }
 
-func (d *demo) portrait(ctx context.Context, c *cluster, guest string) (portrait, error) {
-	var p portrait
+func (d *demo) readGuestProperties(ctx context.Context, c *cluster, guest string) (guestProperties, error) {
+	var p guestProperties
 	var err error
 	if p.host, p.vmid, err = d.findGuest(guest); err != nil {
 		return p, err
@@ -148,7 +148,7 @@ func (d *demo) portrait(ctx context.Context, c *cluster, guest string) (portrait
 	return p, nil
 }
 
-func (p portrait) compareRecreated(now portrait) error {
+func (p guestProperties) compareRecreated(now guestProperties) error {
 	switch {
 	case now.host != p.host || now.vmid != p.vmid:
 		return fmt.Errorf("VM %d on %s became VM %d on %s", p.vmid, p.host, now.vmid, now.host)

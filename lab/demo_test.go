@@ -11,7 +11,7 @@ import (
 )
 
 func TestRecreatedGuestKeepsOnlyItsIdentity(t *testing.T) {
-	was := portrait{host: "pve2", vmid: 202, mac: "BC:24:11:00:00:02", uuid: "u", size: "8G", address: "127.9.9.102", mark: "hl1:f:k3s-2:1:a", node: "n1", member: 1, members: 3}
+	was := guestProperties{host: "pve2", vmid: 202, mac: "BC:24:11:00:00:02", uuid: "u", size: "8G", address: "127.9.9.102", mark: "hl1:f:k3s-2:1:a", node: "n1", member: 1, members: 3}
 	now := was
 	now.mark = "hl1:f:k3s-2:2:b"
 	now.node = "n2"
@@ -20,13 +20,13 @@ func TestRecreatedGuestKeepsOnlyItsIdentity(t *testing.T) {
 		t.Error(err)
 	}
 
-	for want, change := range map[string]func(*portrait){
-		"became VM 203":           func(p *portrait) { p.vmid = 203 },
-		"identity changed":        func(p *portrait) { p.mac = "BC:24:11:00:00:03" },
-		"not recreated":           func(p *portrait) { p.mark = was.mark },
-		"Node object is the same": func(p *portrait) { p.node = was.node },
-		"etcd member is the":      func(p *portrait) { p.member = was.member },
-		"has 4 members, was 3":    func(p *portrait) { p.members = 4 },
+	for want, change := range map[string]func(*guestProperties){
+		"became VM 203":           func(p *guestProperties) { p.vmid = 203 },
+		"identity changed":        func(p *guestProperties) { p.mac = "BC:24:11:00:00:03" },
+		"not recreated":           func(p *guestProperties) { p.mark = was.mark },
+		"Node object is the same": func(p *guestProperties) { p.node = was.node },
+		"etcd member is the":      func(p *guestProperties) { p.member = was.member },
+		"has 4 members, was 3":    func(p *guestProperties) { p.members = 4 },
 	} {
 		wrong := now
 		change(&wrong)
@@ -39,7 +39,7 @@ func TestDemoTellsMutatingCallsFromReads(t *testing.T) {
 		"/r/usr/sbin/qm list": false, "/r/usr/sbin/qm config 201": false, "/r/usr/sbin/pvesm status": false, "/r/usr/bin/pvesh get /nodes": false,
 		"/r/usr/sbin/qm start 201": true, "/r/usr/sbin/qm set 201 --memory 1": true, "/r/usr/sbin/pvesm free local:x": true, "/r/usr/sbin/qm listen": true,
 	} {
-		if got := (programCall{Argv: strings.Fields(argv)}).changes(); got != want {
+		if got := (programCall{Argv: strings.Fields(argv)}).isMutating(); got != want {
 			t.Errorf("%s changes: %v", argv, got)
 		}
 	}
@@ -63,13 +63,13 @@ func TestDemoFindsALeakedToken(t *testing.T) {
 	put(filepath.Join(tree, "var/lib/rancher/k3s/server/token"))
 	put(filepath.Join(tree, "etc/rancher/k3s/token"))
 	put(filepath.Join(dir, "hosts/pve1/agent/state/snapshots/first.token"))
-	if err := d.secret(token, []string{tree}); err != nil {
+	if err := d.checkTokenNotLeaked(token, []string{tree}); err != nil {
 		t.Error(err)
 	}
 
 	for _, place := range []string{"calls.jsonl", "log/agent-pve1.log", "disk.fs/tmp/x", "hosts/pve1/agent/state/first.token"} {
 		put(filepath.Join(dir, place))
-		expect.ErrorText(t, "the call", d.secret(token, []string{tree}), place)
+		expect.ErrorText(t, "the call", d.checkTokenNotLeaked(token, []string{tree}), place)
 		if err := os.Remove(filepath.Join(dir, place)); err != nil {
 			t.Fatal(err)
 		}

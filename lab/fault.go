@@ -162,24 +162,24 @@ func (l *Lab) faultHostOn(target string, values []string) error {
 }
 
 func (l *Lab) faultAgentKill(target string, values []string) error {
-	if err := l.running(target, values); err != nil {
+	if err := l.checkHostRunning(target, values); err != nil {
 		return err
 	}
 	if pid, ok := l.agentProcess(target); ok {
-		return kill(pid)
+		return killProcesses(pid)
 	}
 	return nil
 }
 
 func (l *Lab) faultAgentStart(target string, values []string) error {
-	if err := l.running(target, values); err != nil {
+	if err := l.checkHostRunning(target, values); err != nil {
 		return err
 	}
 	return l.startAgent(target)
 }
 
-// running checks that target is a host that is switched on.
-func (l *Lab) running(target string, values []string) error {
+// checkHostRunning checks that target is a host that is switched on.
+func (l *Lab) checkHostRunning(target string, values []string) error {
 	if _, err := l.hostIndex(target); err != nil {
 		return err
 	}
@@ -190,24 +190,24 @@ func (l *Lab) running(target string, values []string) error {
 }
 
 func (l *Lab) faultControllerKill(target string, values []string) error {
-	if err := l.controller(target, values); err != nil {
+	if err := l.checkControllerTarget(target, values); err != nil {
 		return err
 	}
 	if pid, ok := l.controllerProcess(target); ok {
-		return kill(pid)
+		return killProcesses(pid)
 	}
 	return nil
 }
 
 func (l *Lab) faultControllerStart(target string, values []string) error {
-	if len(values) == 1 && l.controller(target, nil) == nil {
+	if len(values) == 1 && l.checkControllerTarget(target, nil) == nil {
 		if err := l.installController(target, values[0]); err != nil {
 			return err
 		}
 		values = nil
 	}
 
-	if err := l.controller(target, values); err != nil {
+	if err := l.checkControllerTarget(target, values); err != nil {
 		return err
 	}
 	if err := l.startController(target); err != nil {
@@ -225,7 +225,7 @@ func (l *Lab) faultControllerStart(target string, values []string) error {
 	})
 }
 
-func (l *Lab) controller(target string, values []string) error {
+func (l *Lab) checkControllerTarget(target string, values []string) error {
 	if !slices.Contains(l.controllerNames(), target) {
 		return fmt.Errorf("no such controller; there are %s", strings.Join(l.controllerNames(), ", "))
 	}

@@ -76,7 +76,7 @@ func (l *Lab) k3sServers(guest string) ([]k3sServer, error) {
 		for _, g := range guests {
 			address, _ := l.addressOf(host, g.vmid)
 			trees, _ := l.treesOn(host, fmt.Sprintf("vm-%d-*", g.vmid))
-			if address == "" || len(trees) == 0 || reach(address, etcdPort) != system.WireOpen {
+			if address == "" || len(trees) == 0 || probePortMode(address, etcdPort) != system.WireOpen {
 				continue
 			}
 			at := len(all)
@@ -106,7 +106,7 @@ func (s k3sServer) withEtcd(do func(context.Context, *clientv3.Client) error) er
 		return err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), lookLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
 	return do(ctx, c)
 }
@@ -147,7 +147,7 @@ func fillEtcd(ctx context.Context, c *clientv3.Client, servers []k3sServer, inUs
 	}
 
 	for i := range ballastWrites {
-		_, err := c.Txn(ctx).Then(ballast(i, inUse)...).Commit()
+		_, err := c.Txn(ctx).Then(ballastOps(i, inUse)...).Commit()
 		if err == nil {
 			continue
 		}
@@ -176,9 +176,9 @@ func fillEtcd(ctx context.Context, c *clientv3.Client, servers []k3sServer, inUs
 	return err
 }
 
-// ballast returns the i-th write: the same keys again, or new ones if the data is to stay in use. The values are small,
+// ballastOps returns the i-th write: the same keys again, or new ones if the data is to stay in use. The values are small,
 // because each commit copies the last four. Large ones would fill a small quota right after a defragmentation.
-func ballast(i int, inUse bool) (puts []clientv3.Op) {
+func ballastOps(i int, inUse bool) (puts []clientv3.Op) {
 	prefix := ballastKey
 	if inUse {
 		prefix += fmt.Sprint(i, "/")
@@ -287,7 +287,7 @@ func (l *Lab) faultNodeCordon(target string, off bool) error {
 		return err
 	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), lookLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
 	url := fmt.Sprintf("https://%s:6443/api/v1/nodes/%s?fieldManager=kubectl", servers[0].address, target)
 	patch := fmt.Sprintf(`{"spec":{"unschedulable":%t}}`, !off)

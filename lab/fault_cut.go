@@ -16,7 +16,7 @@ import (
 // still reach each other. The agent is a real program whose packets only root could filter, so it is frozen instead.
 func (l *Lab) faultNetworkCut(target string, values []string) error {
 	off, err := offValue(values)
-	if err = errors.Join(err, l.running(target, nil)); err != nil {
+	if err = errors.Join(err, l.checkHostRunning(target, nil)); err != nil {
 		return err
 	}
 
@@ -38,7 +38,7 @@ func (l *Lab) faultNetworkCut(target string, values []string) error {
 	if off {
 		return signalAll(syscall.SIGCONT, agent)
 	}
-	return still(agent)
+	return freezeProcesses(agent)
 }
 
 // guestAddresses returns the fixed addresses of a host's VMs.

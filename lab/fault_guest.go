@@ -84,7 +84,7 @@ func (l *Lab) runningGuest(name string) (machine, error) {
 		return m, fmt.Errorf("VM %d on %s does not run; hl-lab qm --dir %s %s start %d", vmid, host, l.Dir, host, vmid)
 	}
 
-	list, err := l.processes(l.hostDir(host))
+	list, err := l.listProcesses(l.hostDir(host))
 	if err != nil {
 		return m, err
 	}
@@ -114,8 +114,8 @@ func parentOf(pid int) int {
 	return n
 }
 
-// stopped says whether a process stands still by SIGSTOP.
-func stopped(pid int) bool {
+// isSuspended says whether a process stands still by SIGSTOP.
+func isSuspended(pid int) bool {
 	f := statFields(pid)
 	return len(f) > 0 && f[0] == "T"
 }
@@ -132,15 +132,15 @@ func signalAll(sig syscall.Signal, pids ...int) error {
 	return nil
 }
 
-// still stops processes where they stand, and fills the queues of their ports: new
+// freezeProcesses stops processes where they stand, and fills the queues of their ports: new
 // connections time out, as to a machine that does not answer.
-func still(pids ...int) error {
+func freezeProcesses(pids ...int) error {
 	pids = slices.DeleteFunc(pids, func(p int) bool { return p == 0 })
 	if err := signalAll(syscall.SIGSTOP, pids...); err != nil {
 		return err
 	}
 
-	listening, err := listeners(pids)
+	listening, err := listenAddresses(pids)
 	if err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func (l *Lab) faultGuestHang(target string, off bool) error {
 	case off:
 		return signalAll(syscall.SIGCONT, m.os)
 	}
-	return still(m.os)
+	return freezeProcesses(m.os)
 }
 
 func (l *Lab) faultKVMHang(target string, off bool) error {
@@ -187,7 +187,7 @@ func (l *Lab) faultKVMHang(target string, off bool) error {
 		return signalAll(syscall.SIGCONT, m.os, m.kvm)
 	}
 	// The machine first: it must not see its guest stand still.
-	return still(m.kvm, m.os)
+	return freezeProcesses(m.kvm, m.os)
 }
 
 func (l *Lab) faultGuestCrash(target string, values []string) error {
@@ -198,7 +198,7 @@ func (l *Lab) faultGuestCrash(target string, values []string) error {
 	if err != nil {
 		return err
 	}
-	if err := kill(m.kvm); err != nil {
+	if err := killProcesses(m.kvm); err != nil {
 		return err
 	}
 	if m.os == 0 {

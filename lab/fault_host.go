@@ -13,8 +13,8 @@ import (
 	"github.com/homeiac/homelab/lab/pve/qm"
 )
 
-// part splits HOST/PART.
-func (l *Lab) part(target string, values []string) (h *pve.Host, part string, off bool, err error) {
+// parseHostPart splits HOST/PART.
+func (l *Lab) parseHostPart(target string, values []string) (h *pve.Host, part string, off bool, err error) {
 	host, part, ok := strings.Cut(target, "/")
 	if !ok || part == "" {
 		return nil, "", false, errors.New("the target is HOST/NAME, as in pve2/vmbr0")
@@ -24,7 +24,7 @@ func (l *Lab) part(target string, values []string) (h *pve.Host, part string, of
 }
 
 func (l *Lab) faultBridgeDown(target string, values []string) error {
-	h, bridge, off, err := l.part(target, values)
+	h, bridge, off, err := l.parseHostPart(target, values)
 	if err != nil {
 		return err
 	}

@@ -92,7 +92,7 @@ func (l *Lab) setWire(target, mode string, ports ...int) error {
 
 	affected := map[int]bool{}
 	for _, port := range ports {
-		was := reach(address, port)
+		was := probePortMode(address, port)
 		if mode == system.WireOpen {
 			affected[port] = modes[port] != system.WireOpen
 			delete(modes, port)
@@ -106,14 +106,14 @@ func (l *Lab) setWire(target, mode string, ports ...int) error {
 	}
 
 	m, err := l.runningGuest(target)
-	if err != nil || m.os == 0 || stopped(m.os) {
+	if err != nil || m.os == 0 || isSuspended(m.os) {
 		return nil //nolint:nilerr // a guest that does not run obeys when it does
 	}
 	for _, port := range ports {
 		if !affected[port] {
 			continue
 		}
-		err := await(5*time.Second, fmt.Sprintf("port %d of %s to change", port, target), func() bool { return reach(address, port) == mode })
+		err := await(5*time.Second, fmt.Sprintf("port %d of %s to change", port, target), func() bool { return probePortMode(address, port) == mode })
 		if err != nil && mode != system.WireOpen {
 			return err
 		}
@@ -128,12 +128,12 @@ func writeWire(file string, modes map[int]string) error {
 	return writeJSON(file, modes)
 }
 
-// reachLimit is after how long a connection on loopback will not come.
-const reachLimit = 250 * time.Millisecond
+// reachTimeout is after how long a connection on loopback will not come.
+const reachTimeout = 250 * time.Millisecond
 
-// reach tries a port of a guest and says which of the wire's modes it is in.
-func reach(address string, port int) string {
-	c, err := net.DialTimeout("tcp", net.JoinHostPort(address, strconv.Itoa(port)), reachLimit)
+// probePortMode tries a port of a guest and says which of the wire's modes it is in.
+func probePortMode(address string, port int) string {
+	c, err := net.DialTimeout("tcp", net.JoinHostPort(address, strconv.Itoa(port)), reachTimeout)
 	switch {
 	case err == nil:
 		c.Close()
@@ -174,7 +174,7 @@ func (l *Lab) faultSSHWrong(target string, off bool) error {
 			return err
 		}
 		if pid, ok := l.impostorProcess(target); ok {
-			if err := kill(pid); err != nil {
+			if err := killProcesses(pid); err != nil {
 				return err
 			}
 		}
@@ -192,7 +192,7 @@ func (l *Lab) faultSSHWrong(target string, off bool) error {
 	if _, ok := l.impostorProcess(target); ok {
 		return nil
 	}
-	if m, err := l.runningGuest(target); err == nil && stopped(m.os) {
+	if m, err := l.runningGuest(target); err == nil && isSuspended(m.os) {
 		return errors.New("the guest hangs and holds its port; make it wrong first, then let it hang")
 	}
 
@@ -205,11 +205,11 @@ func (l *Lab) faultSSHWrong(target string, off bool) error {
 	if err := l.startImpostor(target); err != nil {
 		return err
 	}
-	return await(5*time.Second, "the other machine", func() bool { return reach(address, l.SSHPort) == system.WireOpen })
+	return await(5*time.Second, "the other machine", func() bool { return probePortMode(address, l.SSHPort) == system.WireOpen })
 }
 
 func (l *Lab) startImpostor(guest string) error {
-	return l.daemon("impostor-"+guest, "hl-lab", "impostor", "--dir", l.Dir, guest)
+	return l.startDaemon("impostor-"+guest, "hl-lab", "impostor", "--dir", l.Dir, guest)
 }
 
 // startImpostors starts those that are to be there.

@@ -19,7 +19,7 @@ func (l *Lab) faultStorageFull(target string, values []string) error {
 	if writing {
 		values = nil
 	}
-	h, storage, off, err := l.part(target, values)
+	h, storage, off, err := l.parseHostPart(target, values)
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (l *Lab) faultStorageFull(target string, values []string) error {
 }
 
 func (l *Lab) faultStorageOff(target string, values []string) error {
-	h, storage, off, err := l.part(target, values)
+	h, storage, off, err := l.parseHostPart(target, values)
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (l *Lab) faultStorageOff(target string, values []string) error {
 }
 
 func (l *Lab) faultMetadataFull(target string, values []string) error {
-	h, storage, off, err := l.part(target, values)
+	h, storage, off, err := l.parseHostPart(target, values)
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (l *Lab) faultMetadataFull(target string, values []string) error {
 // faultStorageHang puts a named pipe in the place of a storage's folder. Opening that blocks a thread as a hard NFS mount
 // does, and needs no root.
 func (l *Lab) faultStorageHang(target string, values []string) error {
-	h, storage, off, err := l.part(target, values)
+	h, storage, off, err := l.parseHostPart(target, values)
 	if err != nil {
 		return err
 	}

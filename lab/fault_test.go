@@ -49,7 +49,7 @@ func testLab(t *testing.T) *Lab {
 		if err := l.Down(); err != nil {
 			t.Error(err)
 		}
-		if left, err := l.processes(l.Dir); err != nil || len(left) > 0 {
+		if left, err := l.listProcesses(l.Dir); err != nil || len(left) > 0 {
 			t.Errorf("processes after Down = %v, %v, want none", left, err)
 		}
 		if err := removeAll(dir); err != nil {
@@ -81,7 +81,7 @@ func testLab(t *testing.T) *Lab {
 		"--cicustom", "user=local:snippets/u.yaml", "--agent", "1")
 
 	l.mustQM(t, "start", "201")
-	l.answers(t, system.WireOpen)
+	l.waitForSSHMode(t, system.WireOpen)
 	return l
 }
 
@@ -94,15 +94,15 @@ func (l *Lab) mustQM(t *testing.T, args ...string) string {
 	return out.String()
 }
 
-// answers waits until the guest's SSH port is in that mode.
-func (l *Lab) answers(t *testing.T, mode string) {
+// waitForSSHMode waits until the guest's SSH port is in that mode.
+func (l *Lab) waitForSSHMode(t *testing.T, mode string) {
 	t.Helper()
-	if err := await(10*time.Second, "SSH to be "+mode, func() bool { return reach(l.guestAddress(1), l.SSHPort) == mode }); err != nil {
+	if err := await(10*time.Second, "SSH to be "+mode, func() bool { return probePortMode(l.guestAddress(1), l.SSHPort) == mode }); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (l *Lab) must(t *testing.T, kind, target string, values ...string) {
+func (l *Lab) mustInjectFault(t *testing.T, kind, target string, values ...string) {
 	t.Helper()
 	if err := l.Fault(kind, target, values...); err != nil {
 		t.Fatal(err)
@@ -121,12 +121,12 @@ func TestGuestFaultsCanBeSwitchedOff(t *testing.T) {
 		{"ssh-wrong", "status: running", system.WireOpen},
 	} {
 		t.Run(c.fault, func(t *testing.T) {
-			l.must(t, c.fault, "k3s-1")
+			l.mustInjectFault(t, c.fault, "k3s-1")
 			if got := strings.TrimSpace(l.mustQM(t, "status", "201")); got != c.status {
 				t.Errorf("qm says %q, want %q", got, c.status)
 			}
 			if c.ssh != "" || c.fault == "ssh-wrong" {
-				if got := reach(l.guestAddress(1), l.SSHPort); got != c.ssh {
+				if got := probePortMode(l.guestAddress(1), l.SSHPort); got != c.ssh {
 					t.Errorf("SSH is %q, want %q", got, c.ssh)
 				}
 			}
@@ -134,8 +134,8 @@ func TestGuestFaultsCanBeSwitchedOff(t *testing.T) {
 				l.mustQM(t, "guest", "cmd", "201", "ping")
 			}
 
-			l.must(t, c.fault, "k3s-1", "off")
-			l.answers(t, system.WireOpen)
+			l.mustInjectFault(t, c.fault, "k3s-1", "off")
+			l.waitForSSHMode(t, system.WireOpen)
 			if got := strings.TrimSpace(l.mustQM(t, "status", "201")); got != "status: running" {
 				t.Errorf("after off qm says %q, want running", got)
 			}
@@ -144,48 +144,48 @@ func TestGuestFaultsCanBeSwitchedOff(t *testing.T) {
 	}
 
 	t.Run("kvm-hang", func(t *testing.T) {
-		l.must(t, "kvm-hang", "k3s-1")
+		l.mustInjectFault(t, "kvm-hang", "k3s-1")
 		m, err := l.runningGuest("k3s-1")
 		if err != nil {
 			t.Fatalf("runningGuest: %v", err)
 		}
 		for _, pid := range []int{m.kvm, m.os} {
-			if !stopped(pid) {
+			if !isSuspended(pid) {
 				t.Fatalf("process %d of %+v runs, want it stopped", pid, m)
 			}
 		}
-		if got := reach(l.guestAddress(1), l.SSHPort); got != system.WireDrop {
+		if got := probePortMode(l.guestAddress(1), l.SSHPort); got != system.WireDrop {
 			t.Errorf("SSH is %q, want %q", got, system.WireDrop)
 		}
 
-		l.must(t, "kvm-hang", "k3s-1", "off")
-		l.answers(t, system.WireOpen)
+		l.mustInjectFault(t, "kvm-hang", "k3s-1", "off")
+		l.waitForSSHMode(t, system.WireOpen)
 		l.mustQM(t, "guest", "cmd", "201", "ping")
 	})
 
 	t.Run("a hung guest is stopped by qm at once", func(t *testing.T) {
-		l.must(t, "guest-hang", "k3s-1")
+		l.mustInjectFault(t, "guest-hang", "k3s-1")
 		l.mustQM(t, "stop", "201")
-		l.answers(t, system.WireRefuse)
+		l.waitForSSHMode(t, system.WireRefuse)
 		l.mustQM(t, "start", "201")
-		l.answers(t, system.WireOpen)
+		l.waitForSSHMode(t, system.WireOpen)
 	})
 
 	t.Run("a paused guest is stopped by qm", func(t *testing.T) {
-		l.must(t, "guest-pause", "k3s-1")
+		l.mustInjectFault(t, "guest-pause", "k3s-1")
 		l.mustQM(t, "stop", "201")
 		l.mustQM(t, "start", "201")
-		l.answers(t, system.WireOpen)
+		l.waitForSSHMode(t, system.WireOpen)
 	})
 
 	t.Run("guest-crash", func(t *testing.T) {
-		l.must(t, "guest-crash", "k3s-1")
+		l.mustInjectFault(t, "guest-crash", "k3s-1")
 		if got := strings.TrimSpace(l.mustQM(t, "status", "201")); got != "status: stopped" {
 			t.Errorf("qm says %q, want stopped", got)
 		}
 		expect.ErrorText(t, "the call", l.Fault("guest-hang", "k3s-1"), "does not run")
 		l.mustQM(t, "start", "201")
-		l.answers(t, system.WireOpen)
+		l.waitForSSHMode(t, system.WireOpen)
 	})
 }
 
@@ -227,7 +227,7 @@ func TestImpostorLogsCommands(t *testing.T) {
 		t.Fatalf("the guest itself let anybody in: %s", denied)
 	}
 
-	l.must(t, "ssh-wrong", "k3s-1")
+	l.mustInjectFault(t, "ssh-wrong", "k3s-1")
 	out, wrong := tell("root", "cat /proc/sys/kernel/hostname /etc/machine-id", "")
 	if wrong == right {
 		t.Errorf("host key = %s, want another than the guest's", wrong)
@@ -241,7 +241,7 @@ func TestImpostorLogsCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var last told
+	var last impostorLogLine
 	lines := strings.Split(strings.TrimSpace(string(data)), "\n")
 	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &last); err != nil {
 		t.Fatalf("decode the last line of %s: %v", data, err)
@@ -253,10 +253,10 @@ func TestImpostorLogsCommands(t *testing.T) {
 
 	// It is another machine: it answers while the guest is off.
 	l.mustQM(t, "stop", "201")
-	l.answers(t, system.WireOpen)
+	l.waitForSSHMode(t, system.WireOpen)
 	l.mustQM(t, "start", "201")
-	l.must(t, "ssh-wrong", "k3s-1", "off")
-	l.answers(t, system.WireOpen)
+	l.mustInjectFault(t, "ssh-wrong", "k3s-1", "off")
+	l.waitForSSHMode(t, system.WireOpen)
 	if _, now := tell("ubuntu", "id", ""); now != right {
 		t.Errorf("host key %s, was %s", now, right)
 	}
@@ -273,11 +273,11 @@ func TestHostFaultsCanBeSwitchedOff(t *testing.T) {
 	}
 
 	t.Run("qm-hang", func(t *testing.T) {
-		l.must(t, "qm-hang", "pve1")
+		l.mustInjectFault(t, "qm-hang", "pve1")
 		if out, code := list(300 * time.Millisecond); code == 0 {
 			t.Errorf("qm list succeeded, want it to hang: %s", out)
 		}
-		l.must(t, "qm-hang", "pve1", "off")
+		l.mustInjectFault(t, "qm-hang", "pve1", "off")
 		if out, code := list(10 * time.Second); code != 0 {
 			t.Errorf("qm list: exit code %d, want 0: %s", code, out)
 		}
@@ -285,14 +285,14 @@ func TestHostFaultsCanBeSwitchedOff(t *testing.T) {
 
 	t.Run("qm-fail", func(t *testing.T) {
 		expect.ErrorText(t, "the call", l.Fault("qm-fail", "pve1", "explode"), "qm has no command")
-		l.must(t, "qm-fail", "pve1", "stop")
+		l.mustInjectFault(t, "qm-fail", "pve1", "stop")
 		expect.ErrorText(t, "the call", l.Fault("guest-stop", "k3s-1"), "No space left on device")
-		l.must(t, "qm-fail", "pve1", "off")
+		l.mustInjectFault(t, "qm-fail", "pve1", "off")
 		l.mustQM(t, "set", "201", "--onboot", "1")
 	})
 
 	t.Run("pve-cluster-down", func(t *testing.T) {
-		l.must(t, "pve-cluster-down", "pve1")
+		l.mustInjectFault(t, "pve-cluster-down", "pve1")
 		out, code := list(10 * time.Second)
 		if code != 111 {
 			t.Errorf("qm list: exit code %d, want 111", code)
@@ -307,7 +307,7 @@ func TestHostFaultsCanBeSwitchedOff(t *testing.T) {
 			t.Errorf("its guest is not found any more: %+v %v", m, err)
 		}
 
-		l.must(t, "pve-cluster-down", "pve1", "off")
+		l.mustInjectFault(t, "pve-cluster-down", "pve1", "off")
 		if out, code := list(10 * time.Second); code != 0 || !strings.Contains(out, "k3s-1") {
 			t.Errorf("qm list: exit code %d, want 0 and k3s-1: %s", code, out)
 		}
@@ -318,7 +318,7 @@ func TestHostFaultsCanBeSwitchedOff(t *testing.T) {
 			t.Error("a wrong duration was taken")
 		}
 		for value, want := range map[string]string{"3s": "3s\n", "-1h": "-1h0m0s\n", "off": "0s\n"} {
-			l.must(t, "clock-skew", "pve1", value)
+			l.mustInjectFault(t, "clock-skew", "pve1", value)
 			if b, err := os.ReadFile(l.clockFile("pve1")); err != nil || string(b) != want {
 				t.Errorf("clock file after %s = %q, %v, want %q", value, b, err, want)
 			}
@@ -326,11 +326,11 @@ func TestHostFaultsCanBeSwitchedOff(t *testing.T) {
 	})
 
 	t.Run("storage-off", func(t *testing.T) {
-		l.must(t, "storage-off", "pve1/data")
+		l.mustInjectFault(t, "storage-off", "pve1/data")
 		if _, err := os.Stat(filepath.Join(l.hostRoot("pve1"), "mnt/data")); !os.IsNotExist(err) {
 			t.Errorf("Stat of the storage's folder = %v, want it not to exist", err)
 		}
-		l.must(t, "storage-off", "pve1/data", "off")
+		l.mustInjectFault(t, "storage-off", "pve1/data", "off")
 		l.mustQM(t, "set", "201", "--scsi1", "data:1")
 		expect.ErrorText(t, "the call", l.Fault("storage-off", "pve1/none"), "does not exist")
 	})
@@ -349,9 +349,9 @@ func TestHostFaultsCanBeSwitchedOff(t *testing.T) {
 
 		for _, closed := range []bool{false, true, false} {
 			if closed {
-				l.must(t, "api-close", "pve1")
+				l.mustInjectFault(t, "api-close", "pve1")
 			} else {
-				l.must(t, "api-close", "pve1", "off")
+				l.mustInjectFault(t, "api-close", "pve1", "off")
 			}
 			if err := await(5*time.Second, "the API port", func() bool { return portFree(l.hostAddress(1), apiPort) == closed }); err != nil {
 				t.Error(err)
@@ -370,7 +370,7 @@ func TestDownEndsWhatFaultsLeft(t *testing.T) {
 		t.Run(strings.Join(kinds, " "), func(t *testing.T) {
 			l := testLab(t) // which looks at what is left running
 			for _, k := range kinds {
-				l.must(t, k, "k3s-1")
+				l.mustInjectFault(t, k, "k3s-1")
 			}
 		})
 	}
@@ -396,11 +396,11 @@ func TestOnlyMachinesThatRunAnswerARP(t *testing.T) {
 		}
 	}
 
-	l.must(t, "address-taken", l.address(20))
+	l.mustInjectFault(t, "address-taken", l.address(20))
 	answers(".1 .20 .101 .254")
-	l.must(t, "address-taken", l.address(20), "off")
-	l.must(t, "guest-pause", "k3s-1")
+	l.mustInjectFault(t, "address-taken", l.address(20), "off")
+	l.mustInjectFault(t, "guest-pause", "k3s-1")
 	answers(".1 .254")
-	l.must(t, "guest-crash", "k3s-1")
+	l.mustInjectFault(t, "guest-crash", "k3s-1")
 	answers(".1 .254")
 }

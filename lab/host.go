@@ -55,12 +55,12 @@ func NewMachine(l *Lab, name string, log *slog.Logger) (*Machine, error) {
 // Run is the machine's life until ctx ends.
 func (m *Machine) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return m.every(ctx, statInterval, m.stat) })
-	g.Go(func() error { return m.every(ctx, cleanupInterval, m.host.Cleanup) })
+	g.Go(func() error { return m.runEvery(ctx, statInterval, m.collectStats) })
+	g.Go(func() error { return m.runEvery(ctx, cleanupInterval, m.host.Cleanup) })
 	g.Go(func() error { return m.serveAPI(ctx) })
 	g.Go(func() error { return m.serveSSH(ctx) })
 	g.Go(func() error { return m.serveInternet(ctx) })
-	g.Go(func() error { return m.boot(ctx) })
+	g.Go(func() error { return m.startOnbootGuests(ctx) })
 	g.Go(func() error { return m.awaitReboot(ctx) })
 	if err := g.Wait(); err != nil && !errors.Is(err, context.Canceled) {
 		return err
@@ -68,8 +68,8 @@ func (m *Machine) Run(ctx context.Context) error {
 	return nil
 }
 
-// stat does pvestatd's work, on the host as it is now.
-func (m *Machine) stat() error {
+// collectStats does pvestatd's work, on the host as it is now.
+func (m *Machine) collectStats() error {
 	h, err := pve.Open(m.lab.hostDir(m.name))
 	if err != nil {
 		return err
@@ -80,7 +80,7 @@ func (m *Machine) stat() error {
 	return m.lrm.Round(h.Node, h.Now())
 }
 
-func (m *Machine) every(ctx context.Context, interval time.Duration, do func() error) error {
+func (m *Machine) runEvery(ctx context.Context, interval time.Duration, do func() error) error {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
@@ -103,8 +103,8 @@ func (l *Lab) onbootDelayFile(name string) string {
 	return filepath.Join(l.hostDir(name), "onboot-delay")
 }
 
-// boot starts the guests that start with the host, once per boot.
-func (m *Machine) boot(ctx context.Context) error {
+// startOnbootGuests starts the guests that start with the host, once per boot.
+func (m *Machine) startOnbootGuests(ctx context.Context) error {
 	if exists(m.lab.bootedFile(m.name)) {
 		return nil
 	}

@@ -88,10 +88,10 @@ func (h hostShell) placeTools(names []string) error {
 	return err
 }
 
-func arguments(c *shell.Call) string { return strings.Join(c.Argv[1:], " ") }
+func joinedArgs(c *shell.Call) string { return strings.Join(c.Argv[1:], " ") }
 
 func (h hostShell) uname(_ context.Context, c *shell.Call) int {
-	if arguments(c) != "-r" {
+	if joinedArgs(c) != "-r" {
 		return c.Refuse("anything but -r")
 	}
 	c.Printf("%s\n", h.node.Kernel())
@@ -105,7 +105,7 @@ func (h hostShell) dkms(_ context.Context, c *shell.Call) int {
 func (h hostShell) quorumtool(_ context.Context, c *shell.Call) int {
 	cluster, err := node.ReadClusterState(h.node.Pmxcfs())
 	switch {
-	case arguments(c) != "-s":
+	case joinedArgs(c) != "-s":
 		return c.Refuse("anything but -s")
 	case err != nil:
 		return c.Fail("%v", err)
@@ -182,7 +182,7 @@ func (h hostShell) systemctl(_ context.Context, c *shell.Call) int {
 	state := "running"
 	code := 0
 	var err error
-	switch unit, asksForUnit := strings.CutPrefix(arguments(c), "is-active "); {
+	switch unit, asksForUnit := strings.CutPrefix(joinedArgs(c), "is-active "); {
 	case asksForUnit:
 		err = h.withUnit(unit+".service", func(lock *os.File) error {
 			state = "active"
@@ -192,18 +192,18 @@ func (h hostShell) systemctl(_ context.Context, c *shell.Call) int {
 			}
 			return nil
 		})
-	case arguments(c) == "is-system-running":
+	case joinedArgs(c) == "is-system-running":
 		if exists(h.node.Path(shutdownFile)) {
 			state = "stopping"
 			code = 1
 		}
-	case arguments(c) == "reboot":
+	case joinedArgs(c) == "reboot":
 		if err := os.WriteFile(h.node.Path(shutdownFile), nil, 0o644); err != nil {
 			return c.Fail("%v", err)
 		}
 		return 0
 	default:
-		return c.Refuse(arguments(c))
+		return c.Refuse(joinedArgs(c))
 	}
 	if err != nil {
 		return c.Fail("%v", err)

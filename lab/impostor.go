@@ -24,8 +24,8 @@ import (
 // impostorInput is how much of a command's input is noted.
 const impostorInput = 64 << 10
 
-// told is one line of DIR/impostors/GUEST.jsonl: what somebody told the wrong machine.
-type told struct {
+// impostorLogLine is one line of DIR/impostors/GUEST.jsonl: what somebody told the wrong machine.
+type impostorLogLine struct {
 	Time    time.Time `json:"time"`
 	User    string    `json:"user"`
 	Command string    `json:"command"`
@@ -84,7 +84,7 @@ type wrongMachine struct {
 }
 
 func (w *wrongMachine) run(_ context.Context, user, command string, stdin io.Reader, stdout, _ io.Writer) int {
-	t := told{Time: time.Now().UTC(), User: user, Command: command}
+	t := impostorLogLine{Time: time.Now().UTC(), User: user, Command: command}
 	w.note(t) // before its input, which may never end
 	for _, word := range strings.Fields(command) {
 		if text, ok := w.files[word]; ok {
@@ -100,7 +100,7 @@ func (w *wrongMachine) run(_ context.Context, user, command string, stdin io.Rea
 	return 0
 }
 
-func (w *wrongMachine) note(t told) {
+func (w *wrongMachine) note(t impostorLogLine) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	line, err := json.Marshal(t)

@@ -50,7 +50,7 @@ func TestMain(m *testing.M) {
 	labtest.Run(m)
 }
 
-func TestAStoppedProcessLooksSwitchedOff(t *testing.T) {
+func TestStoppedProcessLooksSwitchedOff(t *testing.T) {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), "HL_TEST_LISTEN=127.0.0.1:0")
 	out, err := cmd.StdoutPipe()
@@ -72,7 +72,7 @@ func TestAStoppedProcessLooksSwitchedOff(t *testing.T) {
 	if err := cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	found, err := listeners([]int{cmd.Process.Pid})
+	found, err := listenAddresses([]int{cmd.Process.Pid})
 	if err != nil {
 		t.Fatalf("listeners: %v", err)
 	}

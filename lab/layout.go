@@ -34,9 +34,9 @@ const (
 // firstUptime is how long a host of a new lab claims to have been up.
 const firstUptime = 24 * time.Hour
 
-// lay writes everything that Up starts from; what is there already stays.
-func (l *Lab) lay(now time.Time) error {
-	if err := l.furnish(now); err != nil {
+// writeLabFiles writes everything that Up starts from; what is there already stays.
+func (l *Lab) writeLabFiles(now time.Time) error {
+	if err := l.writeSharedFiles(now); err != nil {
 		return err
 	}
 
@@ -54,8 +54,8 @@ func (l *Lab) lay(now time.Time) error {
 	return nil
 }
 
-// furnish writes what is no host's and no controller's own.
-func (l *Lab) furnish(now time.Time) error {
+// writeSharedFiles writes what is no host's and no controller's own.
+func (l *Lab) writeSharedFiles(now time.Time) error {
 	for _, dir := range []string{"files", "log", "pmxcfs", "hosts", "controllers"} {
 		if err := os.MkdirAll(l.path(dir), 0o755); err != nil {
 			return err

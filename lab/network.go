@@ -24,7 +24,7 @@ func claimNetwork(dir string) (loopback.Network, error) {
 // reserveNetwork hands the claim of the lab's network to a process that does nothing else. So the network stays the
 // lab's until Down, also while all its machines are off.
 func (l *Lab) reserveNetwork() error {
-	if _, ok := l.find(func(argv []string) bool { return len(argv) > 1 && argv[1] == "network" }); ok {
+	if _, ok := l.findProcess(func(argv []string) bool { return len(argv) > 1 && argv[1] == "network" }); ok {
 		return nil
 	}
 	if l.claim == nil {

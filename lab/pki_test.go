@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-func TestALabHasTwoLevelsOfCA(t *testing.T) {
+func TestLabHasTwoLevelsOfCA(t *testing.T) {
 	l := &Lab{Dir: t.TempDir(), Config: Config{Fleet: fleetName, Hosts: 1, Controllers: 2}}
 	for range 2 { // what is there stays
 		if err := l.makeTrust(time.Now()); err != nil {

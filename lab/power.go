@@ -33,7 +33,7 @@ func (l *Lab) hostOff(name string) error {
 		return err
 	}
 
-	list, err := l.processes(l.hostDir(name))
+	list, err := l.listProcesses(l.hostDir(name))
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (l *Lab) hostOff(name string) error {
 	for _, p := range list {
 		shortenQueues(p.pid)
 	}
-	if err := errors.Join(l.controllerOff(name), still(pids(list)...)); err != nil {
+	if err := errors.Join(l.controllerOff(name), freezeProcesses(pids(list)...)); err != nil {
 		return err
 	}
 	return l.refreshMembers()
@@ -52,13 +52,13 @@ func (l *Lab) hostOff(name string) error {
 
 // freePort kills the stopped process of a host that is off, if it still holds a port. Its guest's successor needs that port.
 func (l *Lab) freePort(name string, port netip.AddrPort) error {
-	list, err := l.processes(l.hostDir(name))
+	list, err := l.listProcesses(l.hostDir(name))
 	if err != nil || !l.isOff(name) {
 		return err
 	}
 	for _, pid := range pids(list) {
-		if listening, _ := listeners([]int{pid}); slices.Contains(listening, port) {
-			return kill(pid)
+		if listening, _ := listenAddresses([]int{pid}); slices.Contains(listening, port) {
+			return killProcesses(pid)
 		}
 	}
 	return nil
@@ -68,8 +68,8 @@ func (l *Lab) freePort(name string, port netip.AddrPort) error {
 // but not the host's folder.
 func (l *Lab) machineProcess(name string) (int, bool) { return l.hostProcess(name) }
 
-// age gives a host at least that uptime.
-func (l *Lab) age(name string, uptime time.Duration) error {
+// ensureUptime gives a host at least that uptime.
+func (l *Lab) ensureUptime(name string, uptime time.Duration) error {
 	h, err := pve.Open(l.hostDir(name))
 	if err != nil {
 		return err
@@ -85,10 +85,10 @@ func (l *Lab) age(name string, uptime time.Duration) error {
 // starts afresh with the given uptime. A host that is on only gets older.
 func (l *Lab) hostOn(name string, uptime, onbootDelay time.Duration) error {
 	if !l.isOff(name) {
-		return l.age(name, uptime)
+		return l.ensureUptime(name, uptime)
 	}
 
-	list, err := l.processes(l.hostDir(name))
+	list, err := l.listProcesses(l.hostDir(name))
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (l *Lab) hostOn(name string, uptime, onbootDelay time.Duration) error {
 	if pid, ok := l.machineProcess(name); ok {
 		dead = append(dead, pid)
 	}
-	if err := kill(dead...); err != nil {
+	if err := killProcesses(dead...); err != nil {
 		return err
 	}
 	if err := l.awaitPort(name); err != nil {

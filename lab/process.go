@@ -23,10 +23,10 @@ type process struct {
 	argv []string
 }
 
-// processes lists the lab's processes that have an argument (or a program path)
+// listProcesses lists the lab's processes that have an argument (or a program path)
 // below folder. Everything a lab starts names its folder, so nothing has to be
 // written down that could be out of date.
-func (l *Lab) processes(folder string) ([]process, error) {
+func (l *Lab) listProcesses(folder string) ([]process, error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil, err
@@ -59,9 +59,9 @@ func (l *Lab) processes(folder string) ([]process, error) {
 	return found, nil
 }
 
-// daemon starts a program of the lab in a session of its own, so that it
+// startDaemon starts a program of the lab in a session of its own, so that it
 // goes on when the process that started it ends.
-func (l *Lab) daemon(name, program string, args ...string) error {
+func (l *Lab) startDaemon(name, program string, args ...string) error {
 	return l.daemonWith(inherited{}, name, program, args...)
 }
 
@@ -98,33 +98,33 @@ func (l *Lab) daemonWith(with inherited, name, program string, args ...string) e
 // agentProcess is the running agent of a host, if any. Its driver plugin is
 // another process.
 func (l *Lab) agentProcess(host string) (pid int, ok bool) {
-	return l.find(func(argv []string) bool {
+	return l.findProcess(func(argv []string) bool {
 		return slices.Contains(argv, l.agentConfig(host)) && !slices.Contains(argv, "driver")
 	})
 }
 
 func (l *Lab) controllerProcess(name string) (pid int, ok bool) {
-	return l.find(func(argv []string) bool { return slices.Contains(argv, l.controllerConfig(name)) })
+	return l.findProcess(func(argv []string) bool { return slices.Contains(argv, l.controllerConfig(name)) })
 }
 
 func (l *Lab) hostProcess(name string) (pid int, ok bool) {
-	return l.find(func(argv []string) bool {
+	return l.findProcess(func(argv []string) bool {
 		return len(argv) > 1 && argv[1] == "host" && slices.Contains(argv, name)
 	})
 }
 
 func (l *Lab) impostorProcess(guest string) (pid int, ok bool) {
-	return l.find(func(argv []string) bool {
+	return l.findProcess(func(argv []string) bool {
 		return len(argv) > 1 && argv[1] == "impostor" && slices.Contains(argv, guest)
 	})
 }
 
 func (l *Lab) etcdProcess() (pid int, ok bool) {
-	return l.find(func(argv []string) bool { return len(argv) > 1 && argv[1] == "etcd" })
+	return l.findProcess(func(argv []string) bool { return len(argv) > 1 && argv[1] == "etcd" })
 }
 
-func (l *Lab) find(match func(argv []string) bool) (int, bool) {
-	list, err := l.processes(l.Dir)
+func (l *Lab) findProcess(match func(argv []string) bool) (int, bool) {
+	list, err := l.listProcesses(l.Dir)
 	if err != nil {
 		return 0, false
 	}
@@ -136,8 +136,8 @@ func (l *Lab) find(match func(argv []string) bool) (int, bool) {
 	return 0, false
 }
 
-// kill ends processes at once and waits until they are gone.
-func kill(pids ...int) error {
+// killProcesses ends processes at once and waits until they are gone.
+func killProcesses(pids ...int) error {
 	var errs []error
 	for _, pid := range pids {
 		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {
@@ -147,21 +147,21 @@ func kill(pids ...int) error {
 	return errors.Join(append(errs, waitGone(5*time.Second, pids...))...)
 }
 
-// terminate asks processes to end, and kills those that have not within grace.
-func terminate(grace time.Duration, pids ...int) error {
+// terminateProcesses asks processes to end, and kills those that have not within grace.
+func terminateProcesses(grace time.Duration, pids ...int) error {
 	for _, pid := range pids {
 		_ = syscall.Kill(pid, syscall.SIGTERM)
 	}
 	if waitGone(grace, pids...) == nil {
 		return nil
 	}
-	return kill(slices.DeleteFunc(slices.Clone(pids), gone)...)
+	return killProcesses(slices.DeleteFunc(slices.Clone(pids), hasExited)...)
 }
 
 func waitGone(limit time.Duration, pids ...int) error {
 	deadline := time.Now().Add(limit)
 	for {
-		left := slices.DeleteFunc(slices.Clone(pids), gone)
+		left := slices.DeleteFunc(slices.Clone(pids), hasExited)
 		if len(left) == 0 {
 			return nil
 		}
@@ -172,9 +172,9 @@ func waitGone(limit time.Duration, pids ...int) error {
 	}
 }
 
-// gone says whether a process ended. A zombie has, once its last thread has: until
+// hasExited says whether a process ended. A zombie has, once its last thread has: until
 // then its sockets are still bound.
-func gone(pid int) bool {
+func hasExited(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return true

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// listeners finds the addresses on which processes accept TCP connections.
-func listeners(of []int) ([]netip.AddrPort, error) {
+// listenAddresses finds the addresses on which processes accept TCP connections.
+func listenAddresses(of []int) ([]netip.AddrPort, error) {
 	inodes := map[string]bool{}
 	for _, pid := range of {
 		fds, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))

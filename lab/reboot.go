@@ -49,18 +49,18 @@ func (m *Machine) awaitReboot(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
-	return m.lab.daemon("host-"+m.name, "hl-lab", "reboot", "--dir", m.lab.Dir, m.name)
+	return m.lab.startDaemon("host-"+m.name, "hl-lab", "reboot", "--dir", m.lab.Dir, m.name)
 }
 
 func rebootCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "reboot --dir DIR HOST", Hidden: true, Args: cobra.ExactArgs(1)}
 	return runInLab(cmd, func(ctx context.Context, l *Lab, args []string) error {
-		return l.reboot(ctx, args[0])
+		return l.rebootHost(ctx, args[0])
 	})
 }
 
-// reboot shuts a host's VMs down, switches it off, and then on again.
-func (l *Lab) reboot(ctx context.Context, name string) error {
+// rebootHost shuts a host's VMs down, switches it off, and then on again.
+func (l *Lab) rebootHost(ctx context.Context, name string) error {
 	h, err := pve.Open(l.hostDir(name))
 	if err != nil {
 		return err
@@ -69,7 +69,7 @@ func (l *Lab) reboot(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	processes, err := l.processes(l.hostDir(name))
+	processes, err := l.listProcesses(l.hostDir(name))
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (l *Lab) newBoot(h *pve.Host, uptime time.Duration) error {
 // controllerOff ends the controller of a host that goes off.
 func (l *Lab) controllerOff(host string) error {
 	if pid, ok := l.controllerProcess(l.controllerNames()[0]); ok && exists(l.controllerFile(host)) {
-		return kill(pid)
+		return killProcesses(pid)
 	}
 	return nil
 }

@@ -80,8 +80,8 @@ type specGuest struct {
 // firstVMID is the VMID of k3s-1 in the Spec that a lab writes.
 const firstVMID = 201
 
-// servers is how many of n guests are servers.
-func servers(n int) int {
+// serverCount is how many of n guests are servers.
+func serverCount(n int) int {
 	if n < 3 {
 		return 1
 	}
@@ -114,7 +114,7 @@ func (l *Lab) specFor(n int) ([]byte, error) {
 		disks, files := l.layoutOf(i + 1).storageNames()
 		data.Hosts = append(data.Hosts, specHost{Name: name, Address: l.hostAddress(i + 1), Disks: disks, Files: files})
 		role := "agent"
-		if i < servers(n) {
+		if i < serverCount(n) {
 			role = "server"
 		}
 		data.Guests = append(data.Guests, specGuest{

@@ -46,8 +46,8 @@ var scenes = []scene{
 	{say: "The cluster is healthy again:", command: "hlctl k3s members", want: "server-2 server member healthy", polls: true},
 }
 
-// pollLimit is how long a scene that polls may take.
-const pollLimit = 20 * time.Second
+// pollTimeout is how long a scene that polls may take.
+const pollTimeout = 20 * time.Second
 
 // Tour shows the main job from nothing: apply creates a cluster, a VM crashes, status names the problem, and apply
 // repairs it. It prints each command with its output, and returns an error if one did not do what it should. It
@@ -60,11 +60,11 @@ func Tour(ctx context.Context, bin string, out io.Writer) (err error) {
 	start := time.Now()
 	t := &tour{dir: dir, bin: bin, out: out}
 	defer func() {
-		err = errors.Join(err, t.end(err != nil))
+		err = errors.Join(err, t.stopLab(err != nil))
 	}()
 
 	fmt.Fprintln(out, "# Starting three simulated Proxmox hosts, as the installer leaves them.\n# The rest is the real homelab.")
-	if text, err := t.run(ctx, "hl-lab up --hosts 3 --layout lvm --detach", io.Discard); err != nil {
+	if text, err := t.runCommand(ctx, "hl-lab up --hosts 3 --layout lvm --detach", io.Discard); err != nil {
 		return fmt.Errorf("%w\n%s", err, text)
 	}
 	if err := t.writeSpec(); err != nil {
@@ -72,7 +72,7 @@ func Tour(ctx context.Context, bin string, out io.Writer) (err error) {
 	}
 
 	for _, s := range scenes {
-		if err := t.play(ctx, s); err != nil {
+		if err := t.playScene(ctx, s); err != nil {
 			return err
 		}
 	}
@@ -96,17 +96,17 @@ func (t *tour) writeSpec() error {
 	return writeFile(l.path("homelab.yaml"), text, 0o644)
 }
 
-// play runs one scene and prints it.
-func (t *tour) play(ctx context.Context, s scene) error {
+// playScene runs one scene and prints it.
+func (t *tour) playScene(ctx context.Context, s scene) error {
 	fmt.Fprintf(t.out, "\n# %s\n$ %s\n", s.say, s.command)
 	live := t.out
 	if s.polls {
 		live = io.Discard
 	}
 
-	for deadline := time.Now().Add(pollLimit); ; sleep.For(ctx, 300*time.Millisecond) {
-		text, err := t.run(ctx, s.command, live)
-		if err == nil && !strings.Contains(squeeze(text), s.want) {
+	for deadline := time.Now().Add(pollTimeout); ; sleep.For(ctx, 300*time.Millisecond) {
+		text, err := t.runCommand(ctx, s.command, live)
+		if err == nil && !strings.Contains(collapseSpaces(text), s.want) {
 			err = fmt.Errorf("%s did not print %q", s.command, s.want)
 		}
 		if !s.polls {
@@ -119,12 +119,12 @@ func (t *tour) play(ctx context.Context, s scene) error {
 	}
 }
 
-// squeeze makes runs of blanks one, so that a table's width does not matter.
-func squeeze(s string) string { return strings.Join(strings.Fields(s), " ") }
+// collapseSpaces makes runs of blanks one, so that a table's width does not matter.
+func collapseSpaces(s string) string { return strings.Join(strings.Fields(s), " ") }
 
-// run runs a command in the lab's folder, and adds the flag that names the lab. It returns the output, which it also
+// runCommand runs a command in the lab's folder, and adds the flag that names the lab. It returns the output, which it also
 // copies to live.
-func (t *tour) run(ctx context.Context, command string, live io.Writer) (string, error) {
+func (t *tour) runCommand(ctx context.Context, command string, live io.Writer) (string, error) {
 	argv := strings.Fields(command)
 	flag := "--config=" + filepath.Join(t.dir, "hlctl.yaml")
 	if argv[0] == "hl-lab" {
@@ -140,9 +140,9 @@ func (t *tour) run(ctx context.Context, command string, live io.Writer) (string,
 	return out.String(), nil
 }
 
-// end stops the lab and removes its folder; after a failure it is kept to be
+// stopLab stops the lab and removes its folder; after a failure it is kept to be
 // looked at.
-func (t *tour) end(failed bool) error {
+func (t *tour) stopLab(failed bool) error {
 	l, err := Open(t.dir)
 	if err == nil {
 		err = l.Down()

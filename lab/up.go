@@ -23,11 +23,11 @@ import (
 // adds hosts when o asks for more. It returns when every host's agent answers
 // and the controllers know it.
 func Up(ctx context.Context, o Options) (*Lab, error) {
-	l, err := prepare(o)
+	l, err := prepareLab(o)
 	if err != nil {
 		return nil, err
 	}
-	if err := l.lay(time.Now()); err != nil {
+	if err := l.writeLabFiles(time.Now()); err != nil {
 		return nil, fmt.Errorf("lay out the lab in %s: %w", l.Dir, err)
 	}
 	if err := l.start(); err != nil {
@@ -43,12 +43,12 @@ func Up(ctx context.Context, o Options) (*Lab, error) {
 	return l, l.awaitReady(ctx)
 }
 
-// prepare merges the options with what the folder remembers.
-func prepare(o Options) (*Lab, error) {
+// prepareLab merges the options with what the folder remembers.
+func prepareLab(o Options) (*Lab, error) {
 	l, err := Open(o.Dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if l, err = fresh(o); err != nil {
+		if l, err = newLab(o); err != nil {
 			return nil, err
 		}
 	case err != nil:
@@ -81,13 +81,13 @@ func prepare(o Options) (*Lab, error) {
 		return nil, fmt.Errorf("the hosts in %s are installed already; --layout and --lived-in need a new folder", o.Dir)
 	}
 
-	set(&l.Hosts, o.Hosts, 5)
-	set(&l.Controllers, o.Controllers, 1)
-	set(&l.LearnerTickMs, int(o.LearnerTick.Milliseconds()), 15000)
-	set(&l.BootMs, int(o.Boot.Milliseconds()), 300)
-	set(&l.CloudInitMs, int(o.CloudInit.Milliseconds()), 500)
-	set(&l.NodeGraceMs, int(o.NodeGrace.Milliseconds()), 0)
-	set(&l.AgentOutputBytes, o.AgentOutput, 0)
+	setOrDefault(&l.Hosts, o.Hosts, 5)
+	setOrDefault(&l.Controllers, o.Controllers, 1)
+	setOrDefault(&l.LearnerTickMs, int(o.LearnerTick.Milliseconds()), 15000)
+	setOrDefault(&l.BootMs, int(o.Boot.Milliseconds()), 300)
+	setOrDefault(&l.CloudInitMs, int(o.CloudInit.Milliseconds()), 500)
+	setOrDefault(&l.NodeGraceMs, int(o.NodeGrace.Milliseconds()), 0)
+	setOrDefault(&l.AgentOutputBytes, o.AgentOutput, 0)
 	l.imageBytes = o.ImageBytes
 
 	switch o.QMCost {
@@ -103,8 +103,8 @@ func prepare(o Options) (*Lab, error) {
 	return l, l.save()
 }
 
-// set gives a setting its new value, or its default when it has none yet.
-func set(have *int, want, byDefault int) {
+// setOrDefault gives a setting its new value, or its default when it has none yet.
+func setOrDefault(have *int, want, byDefault int) {
 	if want != 0 {
 		*have = want
 	} else if *have == 0 {
@@ -112,8 +112,8 @@ func set(have *int, want, byDefault int) {
 	}
 }
 
-// fresh makes a lab that is not there yet.
-func fresh(o Options) (*Lab, error) {
+// newLab makes a lab that is not there yet.
+func newLab(o Options) (*Lab, error) {
 	dir, err := filepath.Abs(o.Dir)
 	if err != nil {
 		return nil, err
@@ -160,7 +160,7 @@ func (l *Lab) start() error {
 	}
 	if l.Controllers > 1 {
 		if _, ok := l.etcdProcess(); !ok {
-			if err := l.daemon("etcd", "hl-lab", "etcd", "--dir", l.Dir); err != nil {
+			if err := l.startDaemon("etcd", "hl-lab", "etcd", "--dir", l.Dir); err != nil {
 				return err
 			}
 		}
@@ -186,13 +186,13 @@ func (l *Lab) startController(name string) error {
 	if _, ok := l.controllerProcess(name); ok {
 		return nil
 	}
-	return l.daemon(name, "hl-controller", "--config", l.controllerConfig(name))
+	return l.startDaemon(name, "hl-controller", "--config", l.controllerConfig(name))
 }
 
 // startHost starts the machine (pvestatd and the like) and its agent.
 func (l *Lab) startHost(name string) error {
 	if _, ok := l.hostProcess(name); !ok {
-		if err := l.daemon("host-"+name, "hl-lab", "host", "--dir", l.Dir, name); err != nil {
+		if err := l.startDaemon("host-"+name, "hl-lab", "host", "--dir", l.Dir, name); err != nil {
 			return err
 		}
 	}
@@ -272,17 +272,17 @@ func (l *Lab) askReady(ctx context.Context, endpoint string) error {
 // Down ends every process of the lab: daemons first and politely, guests last.
 func (l *Lab) Down() error {
 	// A stopped process does not hear SIGTERM before it is continued.
-	all, err := l.processes(l.Dir)
+	all, err := l.listProcesses(l.Dir)
 	if err != nil {
 		return err
 	}
-	all = slices.DeleteFunc(all, func(p process) bool { return !stopped(p.pid) })
-	if err := kill(pids(withoutCallers(all))...); err != nil {
+	all = slices.DeleteFunc(all, func(p process) bool { return !isSuspended(p.pid) })
+	if err := killProcesses(pids(withoutCallers(all))...); err != nil {
 		return err
 	}
 
 	for range 20 {
-		list, err := l.processes(l.Dir)
+		list, err := l.listProcesses(l.Dir)
 		if err != nil {
 			return err
 		}
@@ -290,7 +290,7 @@ func (l *Lab) Down() error {
 		if len(list) == 0 {
 			return l.clearRun()
 		}
-		if err := terminate(3*time.Second, pids(list)...); err != nil {
+		if err := terminateProcesses(3*time.Second, pids(list)...); err != nil {
 			return err
 		}
 	}

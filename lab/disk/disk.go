@@ -58,7 +58,7 @@ func HasGuest(path string) (bool, error) {
 	if n, _ := f.ReadAt(got, MarkerOffset); n == len(got) && bytes.Equal(got, []byte(Marker)) {
 		return true, nil
 	}
-	if base := below(path); base != "" {
+	if base := backingImage(path); base != "" {
 		return HasGuest(base)
 	}
 	return false, nil
@@ -177,5 +177,5 @@ func ImageName(path string) string {
 		name, _, _ := strings.Cut(rest, "\x00")
 		return name
 	}
-	return ImageName(below(path))
+	return ImageName(backingImage(path))
 }

@@ -27,7 +27,7 @@ func mustHaveGuest(t *testing.T, path string) {
 	}
 }
 
-func TestTheMarkerSurvivesEveryFormat(t *testing.T) {
+func TestMarkerSurvivesEveryFormat(t *testing.T) {
 	image := guestImage(t, 64<<20)
 	dir := t.TempDir()
 	q := filepath.Join(dir, "v.qcow2")
@@ -99,7 +99,7 @@ func TestFileSizesMatchRealVolumes(t *testing.T) {
 	}
 }
 
-func TestTheGuestsFilesGoWithTheVolume(t *testing.T) {
+func TestGuestsFilesGoWithTheVolume(t *testing.T) {
 	v := guestImage(t, 1<<20)
 	etc := filepath.Join(Tree(v), "etc")
 	if err := os.MkdirAll(etc, 0o755); err != nil {

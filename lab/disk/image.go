@@ -79,9 +79,9 @@ func Backing(path string) string {
 	return string(head[off : off+uint64(size)])
 }
 
-// below is the path of the image that a volume stands on, or "". A snapshot's copy
+// backingImage is the path of the image that a volume stands on, or "". A snapshot's copy
 // of a volume lies one folder deeper and names the same image.
-func below(path string) string {
+func backingImage(path string) string {
 	backing := Backing(path)
 	if backing == "" {
 		return ""
@@ -148,7 +148,7 @@ func (e *Full) Error() string { return fmt.Sprintf("no space left on device at b
 // to, which Create made. It writes at most budget bytes of data (holes cost nothing)
 // and calls progress with the bytes done. The volume keeps its own format and size.
 func Fill(ctx context.Context, to, from string, budget int64, progress func(done int64)) error {
-	if base := below(from); base != "" {
+	if base := backingImage(from); base != "" {
 		// Of its own it has a header and no more: nobody writes into it, since what a
 		// guest changes lies beside it.
 		return Fill(ctx, to, base, budget, progress)
@@ -217,7 +217,7 @@ func fill(ctx context.Context, dst, src *os.File, format string, budget int64, p
 			if written > budget {
 				return &Full{At: off + int64(n) - (written - budget)}
 			}
-			if err := put(dst, buf[:n], off, format); err != nil {
+			if err := writeAt(dst, buf[:n], off, format); err != nil {
 				return err
 			}
 			off += int64(n)
@@ -228,10 +228,10 @@ func fill(ctx context.Context, dst, src *os.File, format string, budget int64, p
 	return nil
 }
 
-// put writes p at off. Into a volume of a format (not a byte copy, format "")
+// writeAt writes p at off. Into a volume of a format (not a byte copy, format "")
 // it leaves the header that dst has and puts none of another format there: the
 // first block of a raw volume made from a qcow2 keeps only the boot signature.
-func put(dst *os.File, p []byte, off int64, format string) error {
+func writeAt(dst *os.File, p []byte, off int64, format string) error {
 	if format != "" && off < headerSize {
 		head := p[:min(int64(len(p)), headerSize-off)]
 		if off == 0 && (format == "qcow2" || bytes.HasPrefix(head, qcow2Magic)) {

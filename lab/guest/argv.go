@@ -41,8 +41,8 @@ type command struct {
 	nics       []nic
 }
 
-// props splits "type=tap,id=net0"; the first word without "=" is under "".
-func props(s string) map[string]string {
+// parseProps splits "type=tap,id=net0"; the first word without "=" is under "".
+func parseProps(s string) map[string]string {
 	m := map[string]string{}
 	for i, p := range strings.Split(s, ",") {
 		k, v, ok := strings.Cut(p, "=")
@@ -55,8 +55,8 @@ func props(s string) map[string]string {
 	return m
 }
 
-// parse reads a kvm command line. argv[0] is ROOT/usr/bin/kvm.
-func parse(argv []string) (*command, error) {
+// parseKVMCommand reads a kvm command line. argv[0] is ROOT/usr/bin/kvm.
+func parseKVMCommand(argv []string) (*command, error) {
 	if len(argv) == 0 || !strings.HasSuffix(argv[0], "/usr/bin/kvm") || !filepath.IsAbs(argv[0]) {
 		return nil, errors.New("the program must be called by its full path, ROOT/usr/bin/kvm")
 	}
@@ -81,7 +81,7 @@ func parse(argv []string) (*command, error) {
 		}
 
 		v := argv[i+1]
-		p := props(v)
+		p := parseProps(v)
 		switch a {
 		case "-id":
 			n, err := strconv.Atoi(v)
@@ -123,7 +123,7 @@ func parse(argv []string) (*command, error) {
 				cdrom[p["id"]] = p["media"] == "cdrom"
 			}
 		case "-blockdev":
-			id, file, err := blockdev(v)
+			id, file, err := parseBlockdev(v)
 			if err != nil {
 				return nil, fmt.Errorf("-blockdev: %w", err)
 			}
@@ -176,15 +176,15 @@ func parse(argv []string) (*command, error) {
 	return c, nil
 }
 
-// blockdev gives the drive's id and file of PVE's nested JSON.
-func blockdev(text string) (id, file string, err error) {
+// parseBlockdev gives the drive's id and file of PVE's nested JSON.
+func parseBlockdev(text string) (id, file string, err error) {
 	var node struct {
 		Name     string          `json:"node-name"`
 		Filename string          `json:"filename"`
 		File     json.RawMessage `json:"file"`
 	}
 	if !strings.HasPrefix(text, "{") {
-		p := props(text)
+		p := parseProps(text)
 		return p["node-name"], p["filename"], nil
 	}
 

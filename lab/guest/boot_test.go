@@ -21,9 +21,9 @@ import (
 func TestCloudInitMakesTheGuestOnce(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	g := l.guest(1, "web-1")
+	g := l.newGuest(1, "web-1")
 	g.machine.CloudInit.UserData += "- date +%s%N >> /var/lib/runs\nwrite_files:\n- {path: /etc/x.conf, content: aGk=, encoding: b64, permissions: '0640'}\n"
-	g.start().booted()
+	g.start().waitForBoot()
 	g.wantOutput("hostname; cat /etc/hostname; id -un; sudo -n id -un; sudo cat /etc/x.conf; stat -c %a /etc/x.conf",
 		0, "web-1\nweb-1\nubuntu\nroot\nhi640\n")
 
@@ -31,7 +31,7 @@ func TestCloudInitMakesTheGuestOnce(t *testing.T) {
 		Status, Datasource string
 		Errors             []string
 	}
-	if err := json.Unmarshal([]byte(g.must("cloud-init status --wait --format json")), &st); err != nil {
+	if err := json.Unmarshal([]byte(g.mustRun("cloud-init status --wait --format json")), &st); err != nil {
 		t.Fatalf("decode the status: %v", err)
 	}
 	if st.Status != "done" || len(st.Errors) != 0 {
@@ -41,11 +41,11 @@ func TestCloudInitMakesTheGuestOnce(t *testing.T) {
 		t.Errorf("datasource = %q, want nocloud", st.Datasource)
 	}
 	g.wantInOutput("cat /run/cloud-init/result.json", 0, `"errors": []`)
-	id := g.must("cat /etc/machine-id")
+	id := g.mustRun("cat /etc/machine-id")
 
 	// The same instance: nothing per-instance runs again.
 	g.kill()
-	g.start().booted()
+	g.start().waitForBoot()
 	g.wantOutput("wc -l < /var/lib/runs; cat /etc/machine-id", 0, "1\n"+id)
 
 	// Another instance-id: everything again, with the new host keys.
@@ -54,14 +54,14 @@ func TestCloudInitMakesTheGuestOnce(t *testing.T) {
 	g.machine.CloudInit.UserData = ud
 	g.hostKey = host
 	g.machine.CloudInit.InstanceID = "another"
-	g.start().booted()
+	g.start().waitForBoot()
 	g.wantOutput("hostname; ls /etc/ssh | grep -c host_ed", 0, "web-2\n2\n")
 }
 
-func TestAFailingRuncmdIsAnError(t *testing.T) {
+func TestFailingRuncmdIsAnError(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	g := l.guest(1, "k3s-1")
+	g := l.newGuest(1, "k3s-1")
 	g.machine.CloudInit.UserData += "- echo what went wrong; false\n"
 	g.start()
 	eventually(t, "SSH", func() bool {
@@ -76,10 +76,10 @@ func TestAFailingRuncmdIsAnError(t *testing.T) {
 	g.wantInOutput("sudo tail -n 10 /var/log/cloud-init-output.log", 0, "what went wrong")
 }
 
-func TestAnUnknownPackageIsAnError(t *testing.T) {
+func TestUnknownPackageIsAnError(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	g := l.guest(1, "k3s-1")
+	g := l.newGuest(1, "k3s-1")
 	g.machine.CloudInit.UserData = strings.Replace(g.machine.CloudInit.UserData, "[qemu-guest-agent]", "[qemu-guest-agent, no-such-thing]", 1)
 	g.start()
 	eventually(t, "cloud-init's end", func() bool {
@@ -96,7 +96,7 @@ func TestAnUnknownPackageIsAnError(t *testing.T) {
 func TestSSHLetsInOnlyWhoIsAuthorized(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	g := l.guest(1, "k3s-1").start().booted()
+	g := l.newGuest(1, "k3s-1").start().waitForBoot()
 	other := newLab(t)
 	for name, cfg := range map[string]*ssh.ClientConfig{
 		"another key":      {User: "ubuntu", Auth: []ssh.AuthMethod{ssh.PublicKeys(other.key)}, HostKeyCallback: ssh.FixedHostKey(g.hostKey)},
@@ -152,9 +152,9 @@ func TestSSHLetsInOnlyWhoIsAuthorized(t *testing.T) {
 func TestSudoNeedsItsRule(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	g := l.guest(1, "k3s-1")
+	g := l.newGuest(1, "k3s-1")
 	g.machine.CloudInit.UserData = strings.Replace(g.machine.CloudInit.UserData, "  sudo: ALL=(ALL) NOPASSWD:ALL\n", "", 1)
-	g.start().booted()
+	g.start().waitForBoot()
 	g.wantInOutput("sudo -n true", 1, "a password is required")
 }
 
@@ -165,7 +165,7 @@ func (g *testGuest) call(t *testing.T, r *bufio.Reader, cmd string, args any) ma
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := g.agent.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := g.agent.SetDeadline(time.Now().Add(waitTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := g.agent.Write(append(b, '\n')); err != nil {
@@ -183,10 +183,10 @@ func (g *testGuest) call(t *testing.T, r *bufio.Reader, cmd string, args any) ma
 	return out
 }
 
-func TestTheGuestAgentRunsCommandsAndReadsFiles(t *testing.T) {
+func TestGuestAgentRunsCommandsAndReadsFiles(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	g := l.guest(1, "k3s-1").start().booted()
+	g := l.newGuest(1, "k3s-1").start().waitForBoot()
 	eventually(t, "the guest agent to start", g.os.AgentUp) // an earlier request would be lost
 	r := bufio.NewReader(g.agent)
 
@@ -233,13 +233,13 @@ func TestTheGuestAgentRunsCommandsAndReadsFiles(t *testing.T) {
 func TestDHCPLeasesAreKept(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	a, b := l.guest(1, "a"), l.guest(2, "b")
+	a, b := l.newGuest(1, "a"), l.newGuest(2, "b")
 	for _, g := range []*testGuest{a, b} {
 		g.machine.CloudInit.NetworkConfig = fmt.Sprintf("version: 1\nconfig:\n- {type: physical, name: eth0, mac_address: '%s', subnets: [{type: dhcp4}]}\n", g.machine.NICs[0].MAC)
 		g.start()
 		eventually(t, "an address", func() bool { return g.os.Address() != "" })
 		g.addr = g.os.Address()
-		g.booted()
+		g.waitForBoot()
 	}
 	if a.addr == b.addr {
 		t.Errorf("both guests got %s, want different addresses", a.addr)
@@ -250,7 +250,7 @@ func TestDHCPLeasesAreKept(t *testing.T) {
 
 	was := a.addr
 	a.kill()
-	a.start().booted()
+	a.start().waitForBoot()
 	if a.os.Address() != was {
 		t.Errorf("%s became %s", was, a.os.Address())
 	}
@@ -258,10 +258,10 @@ func TestDHCPLeasesAreKept(t *testing.T) {
 
 // An address that is not in the bridge's network is configured, and nobody can
 // reach it.
-func TestAForeignAddressIsShownButNotServed(t *testing.T) {
+func TestForeignAddressIsShownButNotServed(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	g := l.guest(1, "k3s-1")
+	g := l.newGuest(1, "k3s-1")
 	g.machine.CloudInit.NetworkConfig = networkConfig(g.machine.NICs[0].MAC, "10.9.9.9")
 	g.start()
 	eventually(t, "the interface", func() bool {
@@ -275,7 +275,7 @@ func TestAForeignAddressIsShownButNotServed(t *testing.T) {
 func TestEveryWaitIsLogged(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	l.guest(1, "k3s-1").start().booted()
+	l.newGuest(1, "k3s-1").start().waitForBoot()
 	b, err := os.ReadFile(filepath.Join(l.dir, "waits.jsonl"))
 	if err != nil {
 		t.Fatal(err)
@@ -303,21 +303,21 @@ func TestEveryWaitIsLogged(t *testing.T) {
 func TestServicesFollowTheirUnits(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	g := l.guest(1, "k3s-1").start().booted()
+	g := l.newGuest(1, "k3s-1").start().waitForBoot()
 	unit := "[Unit]\\nDescription=Naps\\n[Service]\\nExecStart=/bin/sleep 1000\\nRestart=always\\nRestartSec=5s\\n[Install]\\nWantedBy=multi-user.target\\n"
-	g.must("printf '" + unit + "' | sudo tee /etc/systemd/system/nap.service")
+	g.mustRun("printf '" + unit + "' | sudo tee /etc/systemd/system/nap.service")
 	g.wantOutput("systemctl is-active nap; systemctl is-enabled nap; systemctl start nap 2>/dev/null", 1, "inactive\ndisabled\n")
 
-	g.must("sudo systemctl enable --now nap")
-	g.must("systemctl is-active --quiet nap")
-	g.must("sudo systemctl kill --signal=KILL nap")
+	g.mustRun("sudo systemctl enable --now nap")
+	g.mustRun("systemctl is-active --quiet nap")
+	g.mustRun("sudo systemctl kill --signal=KILL nap")
 	eventually(t, "the restart", func() bool {
-		return g.must("systemctl show -p ActiveState,NRestarts nap") == "ActiveState=active\nNRestarts=1\n"
+		return g.mustRun("systemctl show -p ActiveState,NRestarts nap") == "ActiveState=active\nNRestarts=1\n"
 	})
 	g.wantInOutput("sudo journalctl -u nap -o cat --no-pager", 0, "Main process exited, code=exited, status=137")
 
 	// A follower sees the latest lines, then each new one.
-	seen := g.must("sudo sh -c 'timeout 1 journalctl -f -n 1 -u nap --no-hostname -o short-iso-precise & sleep 0.3; systemctl restart nap; wait'")
+	seen := g.mustRun("sudo sh -c 'timeout 1 journalctl -f -n 1 -u nap --no-hostname -o short-iso-precise & sleep 0.3; systemctl restart nap; wait'")
 	lines := strings.Split(strings.TrimSpace(seen), "\n")
 	if len(lines) < 3 {
 		t.Errorf("followed lines = %q, want at least 3", lines)
@@ -329,9 +329,9 @@ func TestServicesFollowTheirUnits(t *testing.T) {
 
 	// It is part of the boot until it is disabled.
 	g.kill()
-	g.start().booted()
-	g.must("systemctl is-active nap")
-	g.must("sudo systemctl disable --now nap")
+	g.start().waitForBoot()
+	g.mustRun("systemctl is-active nap")
+	g.mustRun("sudo systemctl disable --now nap")
 	g.wantOutput("systemctl is-active nap", 3, "inactive\n")
 	g.wantInOutput("sudo systemctl start nothing", 5, "Unit nothing.service not found")
 }
@@ -339,7 +339,7 @@ func TestServicesFollowTheirUnits(t *testing.T) {
 // TestCloudInitsLastStageWaitsForTheServicesOfTheBoot: as on Debian and Ubuntu, where it
 // comes after multi-user.target.
 func TestCloudInitsLastStageWaitsForTheServicesOfTheBoot(t *testing.T) {
-	g := newLab(t).guest(1, "k3s-1").start().booted()
+	g := newLab(t).newGuest(1, "k3s-1").start().waitForBoot()
 	const unit = "[Unit]\nDescription=never ready\n[Service]\nType=notify\nExecStart=/usr/bin/sleep 1000\n[Install]\nWantedBy=multi-user.target\n"
 	if out, code := g.runIn("sudo install -D -m 644 /dev/stdin /etc/systemd/system/slow.service && sudo systemctl enable slow", unit); code != 0 {
 		t.Fatalf("install the unit: exit code %d, want 0: %s", code, out)
@@ -355,8 +355,8 @@ func TestCloudInitsLastStageWaitsForTheServicesOfTheBoot(t *testing.T) {
 		return err == nil
 	})
 
-	state := func() string { return g.must("cloud-init status; ls /run/cloud-init /var/lib/cloud/instance/") }
-	eventually(t, "the second stage", func() bool { return strings.Contains(g.must("cat /run/cloud-init/status.json"), `"stage": null`) })
+	state := func() string { return g.mustRun("cloud-init status; ls /run/cloud-init /var/lib/cloud/instance/") }
+	eventually(t, "the second stage", func() bool { return strings.Contains(g.mustRun("cat /run/cloud-init/status.json"), `"stage": null`) })
 	got := state()
 	expect.Contains(t, got, "status: running")
 	for _, file := range []string{"result.json", "boot-finished"} {
@@ -365,6 +365,6 @@ func TestCloudInitsLastStageWaitsForTheServicesOfTheBoot(t *testing.T) {
 		}
 	}
 
-	g.must("sudo systemctl stop slow")
+	g.mustRun("sudo systemctl stop slow")
 	eventually(t, "the end of cloud-init", func() bool { return strings.Contains(state(), "status: done") })
 }

@@ -37,8 +37,8 @@ func (v *vm) watchDisks(ctx context.Context) {
 		}
 
 		v.setStatus("io-error")
-		v.event("BLOCK_IO_ERROR", map[string]any{"device": "drive-" + id, "operation": "write", "action": "stop", "reason": "Input/output error"})
-		v.event("STOP", nil)
+		v.emitEvent("BLOCK_IO_ERROR", map[string]any{"device": "drive-" + id, "operation": "write", "action": "stop", "reason": "Input/output error"})
+		v.emitEvent("STOP", nil)
 	}
 }
 

@@ -35,8 +35,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// patience is how long a test waits for what must come.
-const patience = 20 * time.Second
+// waitTimeout is how long a test waits for what must come.
+const waitTimeout = 20 * time.Second
 
 // testLab is a network of guests in this process.
 type testLab struct {
@@ -132,8 +132,8 @@ func networkConfig(mac, addr string) string {
 	return fmt.Sprintf("version: 1\nconfig:\n    - type: physical\n      name: eth0\n      mac_address: '%s'\n      subnets:\n      - type: static\n        address: '%s'\n        netmask: '255.255.255.0'\n    - type: nameserver\n      address:\n      - '127.0.0.53'\n", mac, addr)
 }
 
-// guest makes a guest; start boots it.
-func (l *testLab) guest(n int, name string) *testGuest {
+// newGuest makes a guest; start boots it.
+func (l *testLab) newGuest(n int, name string) *testGuest {
 	ud, host := l.userData(name)
 	addr := fmt.Sprintf("%s.%d", l.prefix, 100+n)
 	mac := fmt.Sprintf("bc:24:11:00:00:%02x", n)
@@ -189,7 +189,7 @@ func (g *testGuest) dial() (*ssh.Client, error) {
 // eventually polls until fn is true.
 func eventually(t *testing.T, what string, fn func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for !fn() {
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out waiting for %s", what)
@@ -198,8 +198,8 @@ func eventually(t *testing.T, what string, fn func() bool) {
 	}
 }
 
-// booted waits for SSH and the end of cloud-init.
-func (g *testGuest) booted() *testGuest {
+// waitForBoot waits for SSH and the end of cloud-init.
+func (g *testGuest) waitForBoot() *testGuest {
 	g.t.Helper()
 	eventually(g.t, g.name+" to answer SSH", func() bool {
 		c, err := g.dial()
@@ -234,7 +234,7 @@ func (g *testGuest) runIn(cmd, stdin string) (string, int) {
 	out := &safeBuffer{}
 	s.Stdin, s.Stdout, s.Stderr = strings.NewReader(stdin), out, out
 	// A command that never ends is reported with its output, before the limit of all tests.
-	late := time.AfterFunc(3*patience, func() { c.Close() })
+	late := time.AfterFunc(3*waitTimeout, func() { c.Close() })
 	defer late.Stop()
 
 	err = s.Run(cmd)
@@ -267,8 +267,8 @@ func (g *testGuest) wantInOutput(cmd string, wantCode int, part string) {
 	expect.Contains(g.t, out, part)
 }
 
-// must is run that must succeed.
-func (g *testGuest) must(cmd string) string {
+// mustRun is run that must succeed.
+func (g *testGuest) mustRun(cmd string) string {
 	g.t.Helper()
 	out, code := g.run(cmd)
 	if code != 0 {

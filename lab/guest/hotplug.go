@@ -38,7 +38,7 @@ func (v *vm) drives() []drive {
 
 // Plug implements qmp.VM.
 func (v *vm) Plug(arguments json.RawMessage) error {
-	node, file, err := blockdev(string(arguments))
+	node, file, err := parseBlockdev(string(arguments))
 	id := strings.TrimPrefix(node, "drive-")
 	if err != nil || !strings.HasPrefix(id, "scsi") {
 		return err

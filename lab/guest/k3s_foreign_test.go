@@ -17,9 +17,9 @@ func (g *testGuest) probe() k3s.Probe {
 	return p
 }
 
-func TestAForeignUnitIsReadMovedAndPutBack(t *testing.T) {
+func TestForeignUnitIsReadMovedAndRestored(t *testing.T) {
 	t.Parallel()
-	g := newLab(t).guest(1, "a").start().booted()
+	g := newLab(t).newGuest(1, "a").start().waitForBoot()
 	g.asRoot(`set -e
 echo '#!hl-lab-k3s ` + testVersion + `' >/usr/local/bin/k3s; chmod +x /usr/local/bin/k3s
 cd /etc/systemd/system; mkdir -p k3s-main.service.d /etc/rancher/k3s

@@ -15,9 +15,9 @@ func (g *testGuest) asRoot(script string) string {
 	return out
 }
 
-func TestTheShutdownHookYieldsToTheUsersSettings(t *testing.T) {
+func TestShutdownHookYieldsToTheUsersSettings(t *testing.T) {
 	t.Parallel()
-	g := newLab(t).guest(1, "a").start().booted()
+	g := newLab(t).newGuest(1, "a").start().waitForBoot()
 	const folder, config = "/var/lib/rancher/k3s/agent/etc/kubelet.conf.d", "/etc/rancher/k3s/config.yaml"
 	g.asRoot(k3s.StartHooksScript(k3s.Server))
 	g.asRoot(k3s.HasStartHooksScript(k3s.Server))

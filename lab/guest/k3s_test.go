@@ -29,7 +29,7 @@ import (
 func (g *testGuest) etcd() *clientv3.Client {
 	g.t.Helper()
 	read := func(f string) []byte {
-		return []byte(g.must("sudo cat /var/lib/rancher/k3s/server/tls/etcd/" + f))
+		return []byte(g.mustRun("sudo cat /var/lib/rancher/k3s/server/tls/etcd/" + f))
 	}
 	pair, err := tls.X509KeyPair(read("client.crt"), read("client.key"))
 	if err != nil {
@@ -55,11 +55,11 @@ func (g *testGuest) etcd() *clientv3.Client {
 	return c
 }
 
-// members gives name and kind of each etcd member, sorted; the suffix of a name
+// etcdMembers gives name and kind of each etcd member, sorted; the suffix of a name
 // is cut off.
-func members(t *testing.T, c *clientv3.Client) []string {
+func etcdMembers(t *testing.T, c *clientv3.Client) []string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	r, err := c.MemberList(ctx)
 	if err != nil {
@@ -81,8 +81,8 @@ func members(t *testing.T, c *clientv3.Client) []string {
 	return out
 }
 
-// ready gives the names of the nodes that are Ready.
-func (g *testGuest) ready() []string {
+// readyNodes gives the names of the nodes that are Ready.
+func (g *testGuest) readyNodes() []string {
 	g.t.Helper()
 	out, code := g.run("sudo k3s kubectl get nodes -o json")
 	if code != 0 {
@@ -113,7 +113,7 @@ func (g *testGuest) ready() []string {
 	return names
 }
 
-func (g *testGuest) installed(role, config string) *testGuest {
+func (g *testGuest) mustInstall(role, config string) *testGuest {
 	g.t.Helper()
 	if out, code := g.install(role, config); code != 0 {
 		log, _ := g.run("sudo journalctl -u k3s -n 30 --no-pager")
@@ -122,23 +122,23 @@ func (g *testGuest) installed(role, config string) *testGuest {
 	return g
 }
 
-// joined installs a server while another one may join. etcd drops one of two changes of
+// joinServer installs a server while another one may join. etcd drops one of two changes of
 // its members that come at once (raft's pending configuration change), and tells nobody:
 // k3s then ends after 10 s, and has to be started again.
-func (g *testGuest) joined(config string) {
+func (g *testGuest) joinServer(config string) {
 	g.t.Helper()
 	if out, code := g.install("server", config); code != 0 {
-		log := g.must("sudo journalctl -u k3s --no-pager -o cat")
+		log := g.mustRun("sudo journalctl -u k3s --no-pager -o cat")
 		if !strings.Contains(log, "ETCD join failed: context deadline exceeded") {
 			g.t.Fatalf("%s: install server: exit %d\n%s\n%s", g.name, code, out, log)
 		}
-		g.must("sudo systemctl restart k3s")
+		g.mustRun("sudo systemctl restart k3s")
 	}
 }
 
 func (g *testGuest) token() string {
 	g.t.Helper()
-	return strings.TrimSpace(g.must("sudo cat /var/lib/rancher/k3s/server/node-token"))
+	return strings.TrimSpace(g.mustRun("sudo cat /var/lib/rancher/k3s/server/node-token"))
 }
 
 func serverConfig(first *testGuest, token string) string {
@@ -152,13 +152,13 @@ func boot(gs ...*testGuest) {
 		g.start()
 	}
 	for _, g := range gs {
-		wg.Go(func() { g.booted() })
+		wg.Go(func() { g.waitForBoot() })
 	}
 	wg.Wait()
 }
 
-// alike reads Nodes as the product does, without what differs between any two clusters.
-func alike(t *testing.T, list []byte) []k3s.Node {
+// comparableNodes reads Nodes as the product does, without what differs between any two clusters.
+func comparableNodes(t *testing.T, list []byte) []k3s.Node {
 	t.Helper()
 	nodes, err := k3s.ParseNodes(list)
 	if err != nil {
@@ -189,13 +189,13 @@ func alike(t *testing.T, list []byte) []k3s.Node {
 func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	s1 := l.guest(1, "k3s-1")
-	s2 := l.guest(2, "k3s-2")
-	s3 := l.guest(3, "k3s-3")
-	a1 := l.guest(4, "k3s-4")
+	s1 := l.newGuest(1, "k3s-1")
+	s2 := l.newGuest(2, "k3s-2")
+	s3 := l.newGuest(3, "k3s-3")
+	a1 := l.newGuest(4, "k3s-4")
 	boot(s1, s2, s3, a1)
 
-	s1.installed("server", "cluster-init: true\ntoken: sesame\nwrite-kubeconfig-mode: \"0644\"\n")
+	s1.mustInstall("server", "cluster-init: true\ntoken: sesame\nwrite-kubeconfig-mode: \"0644\"\n")
 	token := s1.token()
 	if !strings.HasPrefix(token, "K10") || !strings.HasSuffix(token, "::server:sesame") {
 		t.Fatalf("token = %q, want K10...::server:sesame", token)
@@ -204,21 +204,21 @@ func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 	// Both servers at once: the second waits for the first one's promotion.
 	var wg sync.WaitGroup
 	for _, g := range []*testGuest{s2, s3} {
-		wg.Go(func() { g.joined(serverConfig(s1, token)) })
+		wg.Go(func() { g.joinServer(serverConfig(s1, token)) })
 	}
-	wg.Go(func() { a1.installed("agent", serverConfig(s1, token)) })
+	wg.Go(func() { a1.mustInstall("agent", serverConfig(s1, token)) })
 	wg.Wait()
 
 	etcd := s1.etcd()
-	if got, want := members(t, etcd), []string{"k3s-1 voter", "k3s-2 voter", "k3s-3 voter"}; !slices.Equal(got, want) {
+	if got, want := etcdMembers(t, etcd), []string{"k3s-1 voter", "k3s-2 voter", "k3s-3 voter"}; !slices.Equal(got, want) {
 		t.Fatalf("members = %v, want %v", got, want)
 	}
-	if got := s2.ready(); !slices.Equal(got, []string{"k3s-1", "k3s-2", "k3s-3", "k3s-4"}) {
+	if got := s2.readyNodes(); !slices.Equal(got, []string{"k3s-1", "k3s-2", "k3s-3", "k3s-4"}) {
 		t.Fatalf("Ready Nodes = %v, want all four", got)
 	}
 
 	// Readable without root as the mode says; an agent has no kubeconfig.
-	s1.must("kubectl get nodes")
+	s1.mustRun("kubectl get nodes")
 	a1.wantInOutput("sudo kubectl get nodes", 1, "was refused")
 
 	t.Run("its Nodes are as those of real k3s", func(t *testing.T) {
@@ -226,7 +226,7 @@ func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(alike(t, record), alike(t, []byte(s1.must("kubectl get nodes -o json")))); diff != "" {
+		if diff := cmp.Diff(comparableNodes(t, record), comparableNodes(t, []byte(s1.mustRun("kubectl get nodes -o json")))); diff != "" {
 			t.Errorf("-real +lab\n%s", diff)
 		}
 	})
@@ -240,19 +240,19 @@ func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 	})
 
 	t.Run("a server's name can be used once", func(t *testing.T) {
-		twin := l.guest(5, "k3s-2").start().booted()
+		twin := l.newGuest(5, "k3s-2").start().waitForBoot()
 		out, code := twin.install("server", serverConfig(s1, token))
 		if code != 1 {
 			t.Fatalf("install: exit code %d, want 1:\n%s", code, out)
 		}
-		expect.Contains(t, twin.must("sudo journalctl -u k3s --no-pager -o cat"), "ETCD join failed: duplicate node name found")
+		expect.Contains(t, twin.mustRun("sudo journalctl -u k3s --no-pager -o cat"), "ETCD join failed: duplicate node name found")
 		twin.kill()
 	})
 
 	t.Run("an agent's name is guarded by its password", func(t *testing.T) {
-		twin := l.guest(6, "k3s-4").start().booted()
-		twin.must("echo server: https://" + s1.addr + ":6443 | sudo install -D /dev/stdin /etc/rancher/k3s/config.yaml; echo token: " + token + " | sudo tee -a /etc/rancher/k3s/config.yaml")
-		twin.must("sudo sh -c 'echo \"#!hl-lab-k3s " + testVersion + "\" > /usr/local/bin/k3s; chmod 755 /usr/local/bin/k3s'")
+		twin := l.newGuest(6, "k3s-4").start().waitForBoot()
+		twin.mustRun("echo server: https://" + s1.addr + ":6443 | sudo install -D /dev/stdin /etc/rancher/k3s/config.yaml; echo token: " + token + " | sudo tee -a /etc/rancher/k3s/config.yaml")
+		twin.mustRun("sudo sh -c 'echo \"#!hl-lab-k3s " + testVersion + "\" > /usr/local/bin/k3s; chmod 755 /usr/local/bin/k3s'")
 
 		// It hangs, as in life, until it is told to stop.
 		for limit := 1; ; limit *= 2 { // longer where a loaded machine needs it
@@ -268,17 +268,17 @@ func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 	})
 
 	t.Run("a wrong token and another CA are told apart", func(t *testing.T) {
-		g := l.guest(7, "k3s-7").start().booted()
+		g := l.newGuest(7, "k3s-7").start().waitForBoot()
 		out, code := g.install("server", serverConfig(s1, strings.Replace(token, "sesame", "barley", 1)))
-		log := g.must("sudo journalctl -u k3s --no-pager -o cat")
+		log := g.mustRun("sudo journalctl -u k3s --no-pager -o cat")
 		if code != 1 {
 			t.Fatalf("install: exit code %d, want 1:\n%s\n%s", code, out, log)
 		}
 		expect.Contains(t, log, "not authorized")
 
-		g.must("sudo systemctl stop k3s")
+		g.mustRun("sudo systemctl stop k3s")
 		_, code = g.install("server", serverConfig(s1, "K10"+strings.Repeat("0", 64)+"::server:sesame"))
-		log = g.must("sudo journalctl -u k3s --no-pager -o cat -n 20; sudo systemctl stop k3s")
+		log = g.mustRun("sudo journalctl -u k3s --no-pager -o cat -n 20; sudo systemctl stop k3s")
 		if code != 0 && !strings.Contains(log, "token CA hash does not match the Cluster CA certificate hash") {
 			t.Fatalf("install: exit code %d, want the journal to blame the CA hash:\n%s", code, log)
 		}
@@ -286,42 +286,42 @@ func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 	})
 
 	t.Run("a stopped server that is deleted is no member any more, and can come back", func(t *testing.T) {
-		s3.must("sudo systemctl stop k3s")
-		eventually(t, "k3s-3 NotReady", func() bool { return !slices.Contains(s1.ready(), "k3s-3") })
-		s1.must("kubectl drain k3s-3 --ignore-daemonsets --delete-emptydir-data --timeout=5s")
-		expect.Contains(t, s1.must("kubectl get node k3s-3"), "NotReady,SchedulingDisabled")
+		s3.mustRun("sudo systemctl stop k3s")
+		eventually(t, "k3s-3 NotReady", func() bool { return !slices.Contains(s1.readyNodes(), "k3s-3") })
+		s1.mustRun("kubectl drain k3s-3 --ignore-daemonsets --delete-emptydir-data --timeout=5s")
+		expect.Contains(t, s1.mustRun("kubectl get node k3s-3"), "NotReady,SchedulingDisabled")
 
-		s1.must("sudo kubectl get secret -n kube-system k3s-3.node-password.k3s")
-		s1.must("kubectl delete node k3s-3 --timeout=15s")
-		if got, want := members(t, etcd), []string{"k3s-1 voter", "k3s-2 voter"}; !slices.Equal(got, want) {
+		s1.mustRun("sudo kubectl get secret -n kube-system k3s-3.node-password.k3s")
+		s1.mustRun("kubectl delete node k3s-3 --timeout=15s")
+		if got, want := etcdMembers(t, etcd), []string{"k3s-1 voter", "k3s-2 voter"}; !slices.Equal(got, want) {
 			t.Fatalf("members = %v, want %v", got, want)
 		}
 		s1.wantInOutput("sudo kubectl get secret -n kube-system k3s-3.node-password.k3s", 1, "NotFound")
 
-		s3.must("sudo k3s-uninstall.sh")
-		if out := s3.must("ls /etc/rancher; ls /var/lib/rancher; ls /usr/local/bin"); strings.TrimSpace(out) != "node" {
+		s3.mustRun("sudo k3s-uninstall.sh")
+		if out := s3.mustRun("ls /etc/rancher; ls /var/lib/rancher; ls /usr/local/bin"); strings.TrimSpace(out) != "node" {
 			t.Errorf("left behind: %q", out)
 		}
-		s3.must("sudo rm -f /etc/rancher/node/password") // a fresh disk
-		s3.installed("server", serverConfig(s2, token))
-		if got, want := members(t, etcd), []string{"k3s-1 voter", "k3s-2 voter", "k3s-3 voter"}; !slices.Equal(got, want) {
+		s3.mustRun("sudo rm -f /etc/rancher/node/password") // a fresh disk
+		s3.mustInstall("server", serverConfig(s2, token))
+		if got, want := etcdMembers(t, etcd), []string{"k3s-1 voter", "k3s-2 voter", "k3s-3 voter"}; !slices.Equal(got, want) {
 			t.Fatalf("members = %v, want %v", got, want)
 		}
 	})
 
 	t.Run("a guest that lost its power comes back by itself", func(t *testing.T) {
 		s2.kill()
-		eventually(t, "k3s-2 NotReady", func() bool { return !slices.Contains(s1.ready(), "k3s-2") })
-		s2.start().booted()
-		eventually(t, "k3s-2 Ready", func() bool { return slices.Contains(s1.ready(), "k3s-2") })
-		if got := len(members(t, etcd)); got != 3 {
+		eventually(t, "k3s-2 NotReady", func() bool { return !slices.Contains(s1.readyNodes(), "k3s-2") })
+		s2.start().waitForBoot()
+		eventually(t, "k3s-2 Ready", func() bool { return slices.Contains(s1.readyNodes(), "k3s-2") })
+		if got := len(etcdMembers(t, etcd)); got != 3 {
 			t.Errorf("got %d members, want 3", got)
 		}
 	})
 
 	t.Run("snapshots", func(t *testing.T) {
-		s1.must("sudo k3s etcd-snapshot save --name test")
-		expect.Contains(t, s1.must("sudo k3s etcd-snapshot ls"), "test-k3s-1-")
+		s1.mustRun("sudo k3s etcd-snapshot save --name test")
+		expect.Contains(t, s1.mustRun("sudo k3s etcd-snapshot ls"), "test-k3s-1-")
 	})
 
 	t.Run("without quorum nothing is deleted", func(t *testing.T) {
@@ -342,18 +342,18 @@ func TestANodeIsStillReadyAfterAnOutageOfEtcd(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	l.set.HeartbeatMs = 1000
-	s1 := l.guest(1, "k3s-1")
-	s2 := l.guest(2, "k3s-2")
+	s1 := l.newGuest(1, "k3s-1")
+	s2 := l.newGuest(2, "k3s-2")
 	boot(s1, s2)
-	s1.installed("server", "cluster-init: true\n")
-	s2.installed("server", serverConfig(s1, s1.token()))
+	s1.mustInstall("server", "cluster-init: true\n")
+	s2.mustInstall("server", serverConfig(s1, s1.token()))
 
-	s2.must("sudo systemctl stop k3s")
+	s2.mustRun("sudo systemctl stop k3s")
 	if out, code := s1.run("timeout 3 sudo k3s kubectl get nodes"); code == 0 { // longer than the grace period
 		t.Fatalf("it answers without a quorum: %s", out)
 	}
 
-	s2.must("sudo systemctl start --no-block k3s")
+	s2.mustRun("sudo systemctl start --no-block k3s")
 	var out string
 	eventually(t, "the quorum", func() bool {
 		var code int
@@ -368,16 +368,16 @@ func TestANodeIsStillReadyAfterAnOutageOfEtcd(t *testing.T) {
 func TestARunningServerThatIsRemovedRejoins(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	s1 := l.guest(1, "k3s-1")
-	s2 := l.guest(2, "k3s-2")
+	s1 := l.newGuest(1, "k3s-1")
+	s2 := l.newGuest(2, "k3s-2")
 	boot(s1, s2)
-	s1.installed("server", "cluster-init: true\n")
-	s2.installed("server", serverConfig(s1, s1.token()))
-	name := s2.must("sudo cat /var/lib/rancher/k3s/server/db/etcd/name")
+	s1.mustInstall("server", "cluster-init: true\n")
+	s2.mustInstall("server", serverConfig(s1, s1.token()))
+	name := s2.mustRun("sudo cat /var/lib/rancher/k3s/server/db/etcd/name")
 
-	s1.must("sudo kubectl delete node k3s-2 --timeout=15s")
+	s1.mustRun("sudo kubectl delete node k3s-2 --timeout=15s")
 	eventually(t, "its complaint", func() bool {
-		return strings.Contains(s2.must("sudo journalctl -u k3s --no-pager -o cat"), "please restart k3s to rejoin the cluster")
+		return strings.Contains(s2.mustRun("sudo journalctl -u k3s --no-pager -o cat"), "please restart k3s to rejoin the cluster")
 	})
 	out, code := s2.run("systemctl is-active k3s; sudo k3s kubectl get nodes --request-timeout=1s")
 	if code == 0 {
@@ -387,42 +387,42 @@ func TestARunningServerThatIsRemovedRejoins(t *testing.T) {
 		t.Errorf("state of the unit = %q, want active", out)
 	}
 
-	s2.must("sudo systemctl restart k3s")
+	s2.mustRun("sudo systemctl restart k3s")
 	eventually(t, "another member", func() bool {
 		out, code := s2.run("sudo cat /var/lib/rancher/k3s/server/db/etcd/name")
-		return code == 0 && out != name && slices.Contains(s1.ready(), "k3s-2")
+		return code == 0 && out != name && slices.Contains(s1.readyNodes(), "k3s-2")
 	})
 	s2.wantInOutput("sudo journalctl -u k3s --no-pager -o cat", 0, "tombstone")
 }
 
 // A learner whose guest has gone is dropped when it has made no progress for the
 // time that k3s gives it.
-func TestAStalledLearnerIsRemoved(t *testing.T) {
+func TestStalledLearnerIsRemoved(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	l.set.LearnerStallMs = 600
-	s1 := l.guest(1, "k3s-1")
+	s1 := l.newGuest(1, "k3s-1")
 	boot(s1)
-	s1.installed("server", "cluster-init: true\n")
+	s1.mustInstall("server", "cluster-init: true\n")
 	c := s1.etcd()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if _, err := c.MemberAddAsLearner(ctx, []string{fmt.Sprintf("https://%s.250:2380", l.prefix)}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the learner's removal", func() bool { return len(members(t, c)) == 1 })
+	eventually(t, "the learner's removal", func() bool { return len(etcdMembers(t, c)) == 1 })
 }
 
-func TestAServerWithOtherCriticalSettingsIsRefused(t *testing.T) {
+func TestServerWithOtherCriticalSettingsIsRefused(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	s1 := l.guest(1, "k3s-1")
-	s2 := l.guest(2, "k3s-2")
+	s1 := l.newGuest(1, "k3s-1")
+	s2 := l.newGuest(2, "k3s-2")
 	boot(s1, s2)
-	s1.installed("server", "cluster-init: true\n")
+	s1.mustInstall("server", "cluster-init: true\n")
 
 	_, code := s2.install("server", serverConfig(s1, s1.token())+"flannel-backend: host-gw\n")
-	log := s2.must("sudo journalctl -u k3s --no-pager -o cat; sudo systemctl stop k3s")
+	log := s2.mustRun("sudo journalctl -u k3s --no-pager -o cat; sudo systemctl stop k3s")
 	if code == 0 {
 		t.Error("the install succeeded, want a failure")
 	}

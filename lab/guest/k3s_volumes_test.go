@@ -19,17 +19,17 @@ spec:
   nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [k3s-1]}]}]}}
 `
 
-func TestTheAPIListsVolumesWithTheNodes(t *testing.T) {
+func TestAPIListsVolumesWithTheNodes(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	s1 := l.guest(1, "k3s-1")
+	s1 := l.newGuest(1, "k3s-1")
 	boot(s1)
-	s1.installed("server", "cluster-init: true\n")
+	s1.mustInstall("server", "cluster-init: true\n")
 	if out, code := s1.runIn("sudo k3s kubectl create -f -", localVolume); code != 0 || out != "persistentvolume/pvc-1 created\n" {
 		t.Fatalf("kubectl create: exit code %d and %q, want 0 and the volume created", code, out)
 	}
 
-	all, err := product.ParseVolumes([]byte(s1.must("sudo " + product.NodesAndVolumes)))
+	all, err := product.ParseVolumes([]byte(s1.mustRun("sudo " + product.NodesAndVolumes)))
 	if err != nil {
 		t.Fatalf("ParseVolumes: %v", err)
 	}
@@ -44,15 +44,15 @@ func TestTheAPIListsVolumesWithTheNodes(t *testing.T) {
 		t.Errorf("volume = %+v, want a path", volume)
 	}
 
-	s1.must("sudo k3s kubectl delete pv pvc-1")
+	s1.mustRun("sudo k3s kubectl delete pv pvc-1")
 }
 
-func TestADrainIsToldOfDisruptionBudgets(t *testing.T) {
+func TestDrainReportsDisruptionBudgets(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	s1 := l.guest(1, "k3s-1")
+	s1 := l.newGuest(1, "k3s-1")
 	boot(s1)
-	s1.installed("server", "cluster-init: true\n")
+	s1.mustInstall("server", "cluster-init: true\n")
 	if out, code := s1.runIn("sudo k3s kubectl create -f -", "kind: PodDisruptionBudget\nmetadata: {name: web, namespace: home}\n"); code != 0 || out != "poddisruptionbudget/web created\n" {
 		t.Fatalf("kubectl create: exit code %d and %q, want 0 and the budget created", code, out)
 	}
@@ -63,7 +63,7 @@ func TestADrainIsToldOfDisruptionBudgets(t *testing.T) {
 		t.Errorf("kubectl drain: exit code %d, want 1: %s", code, said)
 	}
 
-	c := &workload.Cluster{Pods: firstPage[*workload.Pod](t, s1.must, product.AllPods), Budgets: firstPage[workload.Budget](t, s1.must, product.AllBudgets)}
+	c := &workload.Cluster{Pods: firstPage[*workload.Pod](t, s1.mustRun, product.AllPods), Budgets: firstPage[workload.Budget](t, s1.mustRun, product.AllBudgets)}
 	staying := c.RemainingPods(c.Pods, nil)
 	if diff := cmp.Diff([][]string{{"home/web-0"}, {"home/web"}}, [][]string{staying.Kept, staying.Budgets}); diff != "" {
 		t.Errorf("remaining pods and their budgets (-want +got):\n%s", diff)

@@ -46,12 +46,12 @@ func (g *testGuest) kubectl(args, stdin string, exit int, words ...string) strin
 func TestDrainsMoveADeploymentWithinItsBudget(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	s1 := l.guest(1, "k3s-1")
-	s2 := l.guest(2, "k3s-2")
+	s1 := l.newGuest(1, "k3s-1")
+	s2 := l.newGuest(2, "k3s-2")
 	boot(s1, s2)
-	s1.installed("server", "cluster-init: true\n")
-	s2.joined(serverConfig(s1, s1.token()))
-	eventually(t, "two Nodes", func() bool { return len(s1.ready()) == 2 })
+	s1.mustInstall("server", "cluster-init: true\n")
+	s2.joinServer(serverConfig(s1, s1.token()))
+	eventually(t, "two Nodes", func() bool { return len(s1.readyNodes()) == 2 })
 	s1.kubectl("create -f -", shopWithBudget+"---\n"+singlePods, 0)
 	s2.kubectl("create -f -", shopWithBudget, 1, `"shop" already exists`)
 
@@ -62,7 +62,7 @@ func TestDrainsMoveADeploymentWithinItsBudget(t *testing.T) {
 	s1.kubectl("annotate deployment shop lab.homelab/crash=true", "", 0)
 	s1.kubectl("scale deployment/shop --replicas=3", "", 0)
 
-	s1.must("sudo systemctl restart k3s")
+	s1.mustRun("sudo systemctl restart k3s")
 	s1.kubectl("get --raw /lab/pod-lists", "", 0, "1\n")
 	s1.kubectl("uncordon k3s-1 k3s-2", "", 0)
 	s1.kubectl("get pods", "", 0, "CrashLoopBackOff")
@@ -79,9 +79,9 @@ func TestDrainsMoveADeploymentWithinItsBudget(t *testing.T) {
 
 func TestPodsAreListedInPagesAndEvictedOneByOne(t *testing.T) {
 	t.Parallel()
-	s1 := newLab(t).guest(1, "k3s-1")
+	s1 := newLab(t).newGuest(1, "k3s-1")
 	boot(s1)
-	s1.installed("server", "cluster-init: true\n")
+	s1.mustInstall("server", "cluster-init: true\n")
 	s1.kubectl("create -f -", singlePods, 0)
 
 	var page struct {

@@ -38,7 +38,7 @@ func KVM(argv []string) int {
 	if len(argv) > 1 && argv[1] == osWord {
 		return guestOS()
 	}
-	c, err := parse(argv)
+	c, err := parseKVMCommand(argv)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "kvm:", err)
 		return 1
@@ -47,15 +47,15 @@ func KVM(argv []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	signal.Ignore(syscall.SIGHUP)
-	if err := run(ctx, c, argv[0]); err != nil {
+	if err := runVM(ctx, c, argv[0]); err != nil {
 		fmt.Fprintln(os.Stderr, "kvm:", err)
 		return 1
 	}
 	return 0
 }
 
-// run runs the machine until it stops.
-func run(ctx context.Context, c *command, program string) error {
+// runVM runs the machine until it stops.
+func runVM(ctx context.Context, c *command, program string) error {
 	ctx, quit := context.WithCancel(ctx)
 	defer quit()
 	v := &vm{c: c, program: program, quit: quit, status: "running"}
@@ -67,12 +67,12 @@ func run(ctx context.Context, c *command, program string) error {
 
 	g, ctx := errgroup.WithContext(ctx)
 	if c.qga != "" {
-		l, err := listen(filepath.Join(c.root, c.qga))
+		l, err := listenUnix(filepath.Join(c.root, c.qga))
 		if err != nil {
 			return err
 		}
 		defer l.Close()
-		g.Go(func() error { return v.relay(ctx, l) })
+		g.Go(func() error { return v.relayGuestAgent(ctx, l) })
 	}
 
 	if c.paused {
@@ -90,7 +90,7 @@ func run(ctx context.Context, c *command, program string) error {
 	defer os.Remove(pidFile) // QEMU takes its own pid file away
 
 	if c.qmp != "" {
-		l, err := listen(filepath.Join(c.root, c.qmp))
+		l, err := listenUnix(filepath.Join(c.root, c.qmp))
 		if err != nil {
 			return err
 		}
@@ -107,8 +107,8 @@ func run(ctx context.Context, c *command, program string) error {
 // limit is 107 bytes.
 const socketMax = 100
 
-// listen binds a unix socket, also at a long path, replacing what lies there.
-func listen(path string) (net.Listener, error) {
+// listenUnix binds a unix socket, also at a long path, replacing what lies there.
+func listenUnix(path string) (net.Listener, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
@@ -143,9 +143,9 @@ func (l *longListener) Close() error {
 	return err
 }
 
-// relay connects one client of the guest-agent socket at a time with the guest.
+// relayGuestAgent connects one client of the guest-agent socket at a time with the guest.
 // Without a guest what it sends is lost.
-func (v *vm) relay(ctx context.Context, l net.Listener) error {
+func (v *vm) relayGuestAgent(ctx context.Context, l net.Listener) error {
 	stop := context.AfterFunc(ctx, func() { l.Close() })
 	defer stop()
 	for {

@@ -26,10 +26,10 @@ type testVM struct {
 	gone chan struct{}
 }
 
-// vm lays out a host with one VM of the lab's image.
-func (l *testLab) vm(n int, name string) *testVM {
+// newVM lays out a host with one VM of the lab's image.
+func (l *testLab) newVM(n int, name string) *testVM {
 	l.t.Helper()
-	v := &testVM{testGuest: l.guest(n, name), root: filepath.Join(l.dir, "hosts/pve1/root")}
+	v := &testVM{testGuest: l.newGuest(n, name), root: filepath.Join(l.dir, "hosts/pve1/root")}
 	put := func(file, text string) {
 		l.t.Helper()
 		at := filepath.Join(v.root, file)
@@ -75,8 +75,8 @@ func (v *testVM) file(kind string) string {
 	return filepath.Join(v.root, "run/qemu-server", fmt.Sprintf("%d.%s", v.machine.VMID, kind))
 }
 
-// on starts the process and waits until qm start would be content.
-func (v *testVM) on() *testVM {
+// startKVM starts the process and waits until qm start would be content.
+func (v *testVM) startKVM() *testVM {
 	v.t.Helper()
 	id := v.machine.VMID
 	run := fmt.Sprintf("/var/run/qemu-server/%d", id)
@@ -141,7 +141,7 @@ func (v *testVM) monitor(commands ...string) map[string]any {
 		v.t.Fatal(err)
 	}
 	defer c.Close()
-	if err := c.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(waitTimeout)); err != nil {
 		v.t.Fatal(err)
 	}
 
@@ -176,8 +176,8 @@ func (v *testVM) status() string {
 	return s
 }
 
-// ask sends the guest agent one command; "" is no answer in the given time.
-func (v *testVM) ask(wait time.Duration, cmd string) string {
+// askGuestAgent sends the guest agent one command; "" is no answer in the given time.
+func (v *testVM) askGuestAgent(wait time.Duration, cmd string) string {
 	v.t.Helper()
 	c, err := net.Dial("unix", v.file("qga"))
 	if err != nil {
@@ -198,13 +198,13 @@ func (v *testVM) ask(wait time.Duration, cmd string) string {
 func TestKVMBootsTheGuestAndObeysItsMonitor(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	v := l.vm(1, "k3s-1").on()
-	v.booted()
-	if got := strings.TrimSpace(v.must("hostname")); got != "k3s-1" {
+	v := l.newVM(1, "k3s-1").startKVM()
+	v.waitForBoot()
+	if got := strings.TrimSpace(v.mustRun("hostname")); got != "k3s-1" {
 		t.Fatalf("hostname = %q, want k3s-1", got)
 	}
-	eventually(t, "the guest agent", func() bool { return v.ask(time.Second, `{"execute":"guest-ping"}`) == `{"return":{}}` })
-	if got := v.ask(patience, "\xff"+`{"execute":"guest-network-get-interfaces"}`); !strings.Contains(got, v.addr) {
+	eventually(t, "the guest agent", func() bool { return v.askGuestAgent(time.Second, `{"execute":"guest-ping"}`) == `{"return":{}}` })
+	if got := v.askGuestAgent(waitTimeout, "\xff"+`{"execute":"guest-network-get-interfaces"}`); !strings.Contains(got, v.addr) {
 		t.Fatalf("interfaces = %s, want one with %s", got, v.addr)
 	}
 
@@ -213,11 +213,11 @@ func TestKVMBootsTheGuestAndObeysItsMonitor(t *testing.T) {
 	if got := v.status(); got != "paused" {
 		t.Fatalf("status = %q, want paused", got)
 	}
-	if got := v.ask(200*time.Millisecond, `{"execute":"guest-ping"}`); got != "" {
+	if got := v.askGuestAgent(200*time.Millisecond, `{"execute":"guest-ping"}`); got != "" {
 		t.Fatalf("a paused guest answered %s", got)
 	}
 	v.monitor("cont")
-	v.booted()
+	v.waitForBoot()
 
 	// A reset does not make a paused machine run.
 	v.monitor("stop", "system_reset")
@@ -225,7 +225,7 @@ func TestKVMBootsTheGuestAndObeysItsMonitor(t *testing.T) {
 		t.Fatalf("status %q after a reset while it was paused", got)
 	}
 	v.monitor("cont")
-	v.booted()
+	v.waitForBoot()
 
 	// One client at a time: the second is heard when the first has gone.
 	first, err := net.Dial("unix", v.file("qmp"))
@@ -249,7 +249,7 @@ func TestKVMBootsTheGuestAndObeysItsMonitor(t *testing.T) {
 	}
 
 	first.Close()
-	if err := second.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := second.SetReadDeadline(time.Now().Add(waitTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	if n, _ := second.Read(make([]byte, 1)); n != 1 {
@@ -258,8 +258,8 @@ func TestKVMBootsTheGuestAndObeysItsMonitor(t *testing.T) {
 	second.Close()
 
 	// What was written survives a reboot from inside and a reset from outside.
-	v.must("echo kept > ~/note")
-	boot := v.must("cat /proc/sys/kernel/random/boot_id")
+	v.mustRun("echo kept > ~/note")
+	boot := v.mustRun("cat /proc/sys/kernel/random/boot_id")
 	c, err := v.dial()
 	if err != nil {
 		t.Fatal(err)
@@ -286,10 +286,10 @@ func TestKVMBootsTheGuestAndObeysItsMonitor(t *testing.T) {
 	}
 	eventually(t, "the reboot", changed)
 
-	boot = v.must("cat /proc/sys/kernel/random/boot_id")
+	boot = v.mustRun("cat /proc/sys/kernel/random/boot_id")
 	v.monitor("system_reset")
 	eventually(t, "the reset", changed)
-	if got := v.must("cat ~/note"); got != "kept\n" {
+	if got := v.mustRun("cat ~/note"); got != "kept\n" {
 		t.Fatalf("note = %q, want kept", got)
 	}
 
@@ -297,7 +297,7 @@ func TestKVMBootsTheGuestAndObeysItsMonitor(t *testing.T) {
 	v.monitor("system_powerdown")
 	select {
 	case <-v.gone:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("kvm did not end after the guest's shutdown")
 	}
 	for _, kind := range []string{"pid", "qmp", "qga"} {
@@ -307,11 +307,11 @@ func TestKVMBootsTheGuestAndObeysItsMonitor(t *testing.T) {
 	}
 }
 
-func TestAKilledKVMTakesItsGuestAlongAndCanBeStartedAgain(t *testing.T) {
+func TestKilledKVMStopsItsGuestAndCanBeRestarted(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	v := l.vm(1, "k3s-1").on()
-	v.booted()
+	v := l.newVM(1, "k3s-1").startKVM()
+	v.waitForBoot()
 	if err := v.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -326,27 +326,27 @@ func TestAKilledKVMTakesItsGuestAlongAndCanBeStartedAgain(t *testing.T) {
 	if _, err := os.Stat(v.file("pid")); err != nil {
 		t.Errorf("a killed kvm leaves its pid file: %v", err)
 	}
-	v.on().booted()
+	v.startKVM().waitForBoot()
 }
 
-func TestAMachineWithoutTheLabsOSOnlyRuns(t *testing.T) {
+func TestMachineWithoutTheLabsOSOnlyRuns(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	v := l.vm(1, "blank")
+	v := l.newVM(1, "blank")
 	if err := os.WriteFile(filepath.Join(v.root, "var/lib/vz/images/201/disk.raw"), make([]byte, 1<<20), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	v.on()
+	v.startKVM()
 	if got := v.status(); got != "running" {
 		t.Fatalf("status %q", got)
 	}
-	if got := v.ask(200*time.Millisecond, `{"execute":"guest-ping"}`); got != "" {
+	if got := v.askGuestAgent(200*time.Millisecond, `{"execute":"guest-ping"}`); got != "" {
 		t.Fatalf("nobody should answer: %s", got)
 	}
 	v.monitor("quit")
 	select {
 	case <-v.gone:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("kvm did not quit")
 	}
 }

@@ -9,11 +9,11 @@ import (
 
 func TestUbuntu2604KeepsItsLeaseWhenItsInterfaceIsRenamed(t *testing.T) {
 	l := newLab(t)
-	g := l.guest(1, "web")
+	g := l.newGuest(1, "web")
 	g.machine.Image = "ubuntu-26.04"
 	g.addr = l.prefix + ".150"
 
-	got := g.start().booted().must("ip -o addr")
+	got := g.start().waitForBoot().mustRun("ip -o addr")
 	expect.Contains(t, got, "ens18")
 	if strings.Contains(got, l.prefix+".101/") {
 		t.Errorf("the guest has its static address, want only the lease:\n%s", got)

@@ -124,7 +124,7 @@ func (v *vm) machine() (system.Machine, error) {
 	slices.SortFunc(m.Disks, func(a, b system.DataDisk) int { return cmp.Or(len(a.ID)-len(b.ID), strings.Compare(a.ID, b.ID)) })
 
 	for _, n := range v.c.nics {
-		sn := system.NIC{MAC: n.mac, Bridge: v.bridge(n), MTU: n.mtu}
+		sn := system.NIC{MAC: n.mac, Bridge: v.bridgeOfNIC(n), MTU: n.mtu}
 		if p, ok := s.Network(sn.Bridge); ok && v.bridgeUp(sn.Bridge) {
 			sn.Net = p
 		}
@@ -143,9 +143,9 @@ func (v *vm) machine() (system.Machine, error) {
 	return m, nil
 }
 
-// bridge finds where a NIC is plugged in: the bridge that has its tap as a
+// bridgeOfNIC finds where a NIC is plugged in: the bridge that has its tap as a
 // port, else the one that the VM's configuration names.
-func (v *vm) bridge(n nic) string {
+func (v *vm) bridgeOfNIC(n nic) string {
 	ports, err := filepath.Glob(filepath.Join(v.c.root, "sys/class/net/*/brif", n.tap))
 	if err == nil && len(ports) > 0 {
 		return filepath.Base(filepath.Dir(filepath.Dir(ports[0])))
@@ -160,7 +160,7 @@ func (v *vm) bridge(n nic) string {
 			break
 		}
 		if rest, ok := strings.CutPrefix(line, n.id+":"); ok {
-			return props(strings.TrimSpace(rest))["bridge"]
+			return parseProps(strings.TrimSpace(rest))["bridge"]
 		}
 	}
 	return ""
@@ -245,7 +245,7 @@ func (v *vm) powerOn() error {
 		}
 		_ = cmd.Wait() // the exit code is looked at
 		close(ch.done)
-		v.ended(ch, channel, cmd.ProcessState)
+		v.handleGuestExit(ch, channel, cmd.ProcessState)
 	}()
 	if err := <-started; err != nil {
 		control.Close()
@@ -262,11 +262,11 @@ func (v *vm) powerOn() error {
 	return err
 }
 
-// ended is called when a guest OS has gone.
-func (v *vm) ended(ch *child, channel net.Conn, st *os.ProcessState) {
+// handleGuestExit is called when a guest OS has gone.
+func (v *vm) handleGuestExit(ch *child, channel net.Conn, st *os.ProcessState) {
 	ch.control.Close()
 	channel.Close()
-	v.forget(ch)
+	v.forgetGuestOS(ch)
 
 	v.mu.Lock()
 	expected := ch.expect
@@ -279,11 +279,11 @@ func (v *vm) ended(ch *child, channel net.Conn, st *os.ProcessState) {
 	case st.ExitCode() == exitOff:
 		// With -no-shutdown qmeventd would now send quit; it does it so fast that
 		// the lab does it here.
-		v.event("SHUTDOWN", map[string]any{"guest": true, "reason": "guest-shutdown"})
+		v.emitEvent("SHUTDOWN", map[string]any{"guest": true, "reason": "guest-shutdown"})
 		v.setStatus("shutdown")
 		v.quit()
 	case st.ExitCode() == exitReboot:
-		v.event("RESET", map[string]any{"guest": true, "reason": "guest-reset"})
+		v.emitEvent("RESET", map[string]any{"guest": true, "reason": "guest-reset"})
 		v.power.Lock()
 		defer v.power.Unlock()
 		if err := v.powerOn(); err != nil {
@@ -292,7 +292,7 @@ func (v *vm) ended(ch *child, channel net.Conn, st *os.ProcessState) {
 		}
 	default:
 		fmt.Fprintln(os.Stderr, "kvm: guest panicked:", st)
-		v.event("GUEST_PANICKED", map[string]any{"action": "pause"})
+		v.emitEvent("GUEST_PANICKED", map[string]any{"action": "pause"})
 		v.setStatus("guest-panicked")
 	}
 }
@@ -315,11 +315,11 @@ func (v *vm) powerOff() {
 	_ = ch.proc.Kill() // gone already is fine
 	<-ch.done
 	// Here too, not later: the next call that switches the VM on must find it off.
-	v.forget(ch)
+	v.forgetGuestOS(ch)
 }
 
-// forget drops a guest OS that has gone.
-func (v *vm) forget(ch *child) {
+// forgetGuestOS drops a guest OS that has gone.
+func (v *vm) forgetGuestOS(ch *child) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.child == ch {
@@ -328,7 +328,7 @@ func (v *vm) forget(ch *child) {
 	}
 }
 
-func (v *vm) event(name string, data any) {
+func (v *vm) emitEvent(name string, data any) {
 	if v.monitor != nil {
 		v.monitor.Event(name, data)
 	}
@@ -359,9 +359,9 @@ func (v *vm) Status() string {
 	return v.status
 }
 
-// still waits until the guest stands still: a thread of it that runs on another core
+// waitUntilSuspended waits until the guest stands still: a thread of it that runs on another core
 // goes on for a moment after the signal, and could still answer.
-func (v *vm) still() {
+func (v *vm) waitUntilSuspended() {
 	v.mu.Lock()
 	ch := v.child
 	v.mu.Unlock()
@@ -388,9 +388,9 @@ func (v *vm) Stop() error {
 	if err := v.signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
-	v.still()
+	v.waitUntilSuspended()
 	v.setStatus("paused")
-	v.event("STOP", nil)
+	v.emitEvent("STOP", nil)
 	return nil
 }
 
@@ -418,13 +418,13 @@ func (v *vm) Cont() error {
 		return err
 	}
 	v.setStatus("running")
-	v.event("RESUME", nil)
+	v.emitEvent("RESUME", nil)
 	return nil
 }
 
 // Powerdown implements qmp.VM: the power button.
 func (v *vm) Powerdown() {
-	v.event("POWERDOWN", nil)
+	v.emitEvent("POWERDOWN", nil)
 	v.send(message{Do: "powerdown"})
 }
 
@@ -436,7 +436,7 @@ func (v *vm) Reset() error {
 	v.powerOff()
 	v.power.Lock()
 	defer v.power.Unlock()
-	v.event("RESET", map[string]any{"guest": false, "reason": "host-qmp-system-reset"})
+	v.emitEvent("RESET", map[string]any{"guest": false, "reason": "host-qmp-system-reset"})
 	if !runs {
 		v.setStatus("prelaunch")
 		return nil
@@ -449,6 +449,6 @@ func (v *vm) Reset() error {
 
 // Quit implements qmp.VM.
 func (v *vm) Quit() {
-	v.event("SHUTDOWN", map[string]any{"guest": false, "reason": "host-qmp-quit"})
+	v.emitEvent("SHUTDOWN", map[string]any{"guest": false, "reason": "host-qmp-quit"})
 	v.quit()
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/homeiac/homelab/lab/guest/system"
 )
 
-// wires writes the guest's wire file; nil takes it away.
-func (g *testGuest) wires(modes map[string]string) {
+// writeWireFile writes the guest's wire file; nil takes it away.
+func (g *testGuest) writeWireFile(modes map[string]string) {
 	g.t.Helper()
 	file := system.WireFile(g.dir, g.machine.Host, g.name)
 	if modes == nil {
@@ -44,9 +44,9 @@ func (g *testGuest) wires(modes map[string]string) {
 	}
 }
 
-// reach says how a connection to a port of the guest ends: "open", "refused" or
+// probePort says how a connection to a port of the guest ends: "open", "refused" or
 // "timeout".
-func (g *testGuest) reach(port int) string {
+func (g *testGuest) probePort(port int) string {
 	c, err := net.DialTimeout("tcp", fmt.Sprintf("%s:%d", g.addr, port), 250*time.Millisecond)
 	var timeout net.Error
 	switch {
@@ -61,10 +61,10 @@ func (g *testGuest) reach(port int) string {
 	return err.Error()
 }
 
-func TestAPortCanBeSilencedAndRefused(t *testing.T) {
+func TestPortCanBeSilencedAndRefused(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	g := l.guest(1, "k3s-1").start().booted()
+	g := l.newGuest(1, "k3s-1").start().waitForBoot()
 	old, err := g.dial()
 	if err != nil {
 		t.Fatal(err)
@@ -83,10 +83,10 @@ func TestAPortCanBeSilencedAndRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	g.wires(map[string]string{"2222": "drop"})
-	eventually(t, "silence", func() bool { return g.reach(2222) == "timeout" })
+	g.writeWireFile(map[string]string{"2222": "drop"})
+	eventually(t, "silence", func() bool { return g.probePort(2222) == "timeout" })
 	for range 3 {
-		if got := g.reach(2222); got != "timeout" {
+		if got := g.probePort(2222); got != "timeout" {
 			t.Fatalf("a silent port gave %s", got)
 		}
 	}
@@ -102,30 +102,30 @@ func TestAPortCanBeSilencedAndRefused(t *testing.T) {
 		t.Errorf("hostname = %q, want k3s-1", out)
 	}
 
-	g.wires(nil)
+	g.writeWireFile(nil)
 	if err := <-late; err != nil {
 		t.Errorf("the old connection did not go on: %v", err)
 	}
-	g.booted()
+	g.waitForBoot()
 
-	g.wires(map[string]string{"2222": "refuse"})
-	eventually(t, "refusal", func() bool { return g.reach(2222) == "refused" })
+	g.writeWireFile(map[string]string{"2222": "refuse"})
+	eventually(t, "refusal", func() bool { return g.probePort(2222) == "refused" })
 	if err := <-answers(); err == nil {
 		t.Error("an open connection survived")
 	}
-	g.wires(nil)
-	eventually(t, "sshd", func() bool { return g.reach(2222) == "open" })
-	g.booted()
+	g.writeWireFile(nil)
+	eventually(t, "sshd", func() bool { return g.probePort(2222) == "open" })
+	g.waitForBoot()
 
 	// A restart changes nothing about the wire.
-	g.wires(map[string]string{"2222": "refuse"})
+	g.writeWireFile(map[string]string{"2222": "refuse"})
 	g.kill()
 	g.start()
 	eventually(t, "the end of cloud-init", func() bool {
-		return g.reach(2222) == "refused" && g.agentSays(`{"execute":"guest-ping"}`) == `{"return":{}}`
+		return g.probePort(2222) == "refused" && g.agentSays(`{"execute":"guest-ping"}`) == `{"return":{}}`
 	})
-	g.wires(nil)
-	g.booted()
+	g.writeWireFile(nil)
+	g.waitForBoot()
 }
 
 func (g *testGuest) o() *system.OS { return g.os }
@@ -150,13 +150,13 @@ func (g *testGuest) agentSays(cmd string) string {
 func TestASilentK3sOfAGuestThatIsWell(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	s1 := l.guest(1, "k3s-1")
-	s2 := l.guest(2, "k3s-2")
-	s3 := l.guest(3, "k3s-3")
+	s1 := l.newGuest(1, "k3s-1")
+	s2 := l.newGuest(2, "k3s-2")
+	s3 := l.newGuest(3, "k3s-3")
 	boot(s1, s2, s3)
-	s1.installed("server", "cluster-init: true\ntls-san: [10.9.8.7, k3s.lan]\n")
-	s2.installed("server", serverConfig(s1, s1.token()))
-	s3.installed("server", serverConfig(s1, s1.token()))
+	s1.mustInstall("server", "cluster-init: true\ntls-san: [10.9.8.7, k3s.lan]\n")
+	s2.mustInstall("server", serverConfig(s1, s1.token()))
+	s3.mustInstall("server", serverConfig(s1, s1.token()))
 	etcd := s1.etcd()
 
 	t.Run("the certificate has the names of tls-san", func(t *testing.T) {
@@ -174,13 +174,13 @@ func TestASilentK3sOfAGuestThatIsWell(t *testing.T) {
 				t.Errorf("valid for %s = %t, want %t", address, got, want)
 			}
 		}
-		if out := s2.must("sudo cat /etc/rancher/k3s/config.yaml"); strings.Contains(out, "tls-san") {
+		if out := s2.mustRun("sudo cat /etc/rancher/k3s/config.yaml"); strings.Contains(out, "tls-san") {
 			t.Errorf("another server's configuration has them: %s", out)
 		}
 	})
 
 	t.Run("etcd gives a snapshot to a client", func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
 		r, err := etcd.Snapshot(ctx)
 		if err != nil {
@@ -196,14 +196,14 @@ func TestASilentK3sOfAGuestThatIsWell(t *testing.T) {
 	})
 
 	t.Run("API and etcd time out, SSH answers, the others keep their quorum", func(t *testing.T) {
-		s2.wires(map[string]string{"6443": "drop", "2379": "drop"})
+		s2.writeWireFile(map[string]string{"6443": "drop", "2379": "drop"})
 		for _, port := range []int{6443, 2379} {
-			eventually(t, "silence", func() bool { return s2.reach(port) == "timeout" })
+			eventually(t, "silence", func() bool { return s2.probePort(port) == "timeout" })
 		}
-		if got := s2.reach(2380); got != "open" {
+		if got := s2.probePort(2380); got != "open" {
 			t.Errorf("etcd's peer port = %s, want open", got)
 		}
-		if got := strings.TrimSpace(s2.must("systemctl is-active k3s")); got != "active" {
+		if got := strings.TrimSpace(s2.mustRun("systemctl is-active k3s")); got != "active" {
 			t.Errorf("k3s is %s, want active", got)
 		}
 
@@ -213,20 +213,20 @@ func TestASilentK3sOfAGuestThatIsWell(t *testing.T) {
 		if _, err := s2.etcd().MemberList(ctx); err == nil {
 			t.Error("its etcd answered")
 		}
-		if got := members(t, etcd); !slices.Equal(got, []string{"k3s-1 voter", "k3s-2 voter", "k3s-3 voter"}) {
+		if got := etcdMembers(t, etcd); !slices.Equal(got, []string{"k3s-1 voter", "k3s-2 voter", "k3s-3 voter"}) {
 			t.Errorf("members = %v, want three voters", got)
 		}
 
-		s2.wires(nil)
-		eventually(t, "k3s-2 Ready", func() bool { return slices.Contains(s1.ready(), "k3s-2") })
-		s2.must("sudo k3s kubectl get nodes")
+		s2.writeWireFile(nil)
+		eventually(t, "k3s-2 Ready", func() bool { return slices.Contains(s1.readyNodes(), "k3s-2") })
+		s2.mustRun("sudo k3s kubectl get nodes")
 	})
 
 	t.Run("a Node of another version is shown with it", func(t *testing.T) {
-		a := l.guest(4, "k3s-4").start().booted()
-		a.must("sudo sh -c 'echo \"#!hl-lab-k3s v1.34.1+k3s1\" > /usr/local/bin/k3s; chmod 755 /usr/local/bin/k3s'")
-		a.must("sudo mkdir -p /etc/rancher/k3s")
-		a.must("echo server: https://" + s1.addr + ":6443 | sudo tee /etc/rancher/k3s/config.yaml; echo token: " + s1.token() + " | sudo tee -a /etc/rancher/k3s/config.yaml")
+		a := l.newGuest(4, "k3s-4").start().waitForBoot()
+		a.mustRun("sudo sh -c 'echo \"#!hl-lab-k3s v1.34.1+k3s1\" > /usr/local/bin/k3s; chmod 755 /usr/local/bin/k3s'")
+		a.mustRun("sudo mkdir -p /etc/rancher/k3s")
+		a.mustRun("echo server: https://" + s1.addr + ":6443 | sudo tee /etc/rancher/k3s/config.yaml; echo token: " + s1.token() + " | sudo tee -a /etc/rancher/k3s/config.yaml")
 
 		c, err := a.dial()
 		if err != nil {
@@ -241,18 +241,18 @@ func TestASilentK3sOfAGuestThatIsWell(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		eventually(t, "k3s-4 Ready", func() bool { return slices.Contains(s1.ready(), "k3s-4") })
+		eventually(t, "k3s-4 Ready", func() bool { return slices.Contains(s1.readyNodes(), "k3s-4") })
 		s1.wantInOutput("sudo k3s kubectl get node k3s-4", 0, "v1.34.1+k3s1")
 		s1.wantInOutput("sudo k3s kubectl cordon k3s-4 && sudo k3s kubectl uncordon k3s-4 && sudo k3s kubectl delete secret -n kube-system k3s-4.node-password.k3s",
 			0, "node/k3s-4 uncordoned")
 	})
 }
 
-func TestADiskWhoseStorageIsGoneStopsTheGuest(t *testing.T) {
+func TestDiskWhoseStorageIsGoneStopsTheGuest(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	v := l.vm(1, "k3s-1").on()
-	v.booted()
+	v := l.newVM(1, "k3s-1").startKVM()
+	v.waitForBoot()
 	vz := filepath.Join(v.root, "var/lib/vz")
 	if err := os.Rename(vz, vz+".away"); err != nil {
 		t.Fatal(err)
@@ -265,14 +265,14 @@ func TestADiskWhoseStorageIsGoneStopsTheGuest(t *testing.T) {
 		t.Errorf("it went on by itself: %s", got)
 	}
 	v.monitor("cont")
-	v.booted()
+	v.waitForBoot()
 }
 
-func TestTheGuestAgentCutsLongOutput(t *testing.T) {
+func TestGuestAgentCutsLongOutput(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	l.set.AgentOutputBytes = 1000
-	g := l.guest(1, "k3s-1").start().booted()
+	g := l.newGuest(1, "k3s-1").start().waitForBoot()
 	run := func(script string) map[string]any {
 		cmd, err := json.Marshal(map[string]any{"execute": "guest-exec", "arguments": map[string]any{
 			"path": "/bin/sh", "arg": []string{"-c", script}, "capture-output": true}})

@@ -40,7 +40,7 @@ func (n Internet) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	content := file(url)
+	content := fileContent(url)
 	if content == nil {
 		http.NotFound(w, r)
 		return
@@ -48,8 +48,8 @@ func (n Internet) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(content))
 }
 
-// file returns the content at an address, or nil.
-func file(url string) []byte {
+// fileContent returns the content at an address, or nil.
+func fileContent(url string) []byte {
 	if url == k3s.OfficialScript {
 		return labk3s.InstallScript
 	}
@@ -61,9 +61,9 @@ func file(url string) []byte {
 	for _, named := range catalogue.Images {
 		switch url {
 		case named.URL:
-			return image(named)
+			return imageContent(named)
 		case named.Checksums:
-			return checksums(named)
+			return checksumList(named)
 		}
 	}
 	return nil
@@ -91,16 +91,16 @@ func releaseFile(version, name string) []byte {
 	return list
 }
 
-// image returns the lab's guest OS, with a different digest for each name.
-func image(named catalogue.Image) []byte {
+// imageContent returns the lab's guest OS, with a different digest for each name.
+func imageContent(named catalogue.Image) []byte {
 	content := make([]byte, imageBytes)
 	copy(content[copy(content, disk.GuestHead()):], named.Name)
 	return content
 }
 
-// checksums returns an image's list in the format of its distribution.
-func checksums(named catalogue.Image) []byte {
-	content := image(named)
+// checksumList returns an image's list in the format of its distribution.
+func checksumList(named catalogue.Image) []byte {
+	content := imageContent(named)
 	name := path.Base(named.URL)
 	switch distribution, _, _ := strings.Cut(named.Name, "-"); distribution {
 	case "ubuntu":

@@ -28,7 +28,7 @@ type visitor struct {
 	client *http.Client
 }
 
-func visit(t *testing.T) visitor {
+func newVisitor(t *testing.T) visitor {
 	t.Helper()
 	n := Internet{Dir: t.TempDir(), Stable: "v1.35.0+k3s1"}
 	if err := n.Create(time.Now()); err != nil {
@@ -65,7 +65,7 @@ func (v visitor) get(address string) string {
 }
 
 func TestEveryNamedImageIsInItsList(t *testing.T) {
-	v := visit(t)
+	v := newVisitor(t)
 	for _, named := range catalogue.Images {
 		content := []byte(v.get(named.URL))
 		list := v.get(named.Checksums)
@@ -80,8 +80,8 @@ func TestEveryNamedImageIsInItsList(t *testing.T) {
 	}
 }
 
-func TestAChannelMovesAndTheLineGoesDown(t *testing.T) {
-	v := visit(t)
+func TestChannelMovesAndTheLineGoesDown(t *testing.T) {
+	v := newVisitor(t)
 	if err := v.Move("stable", "v1.35.2+k3s1"); err != nil {
 		t.Fatal(err)
 	}

@@ -23,11 +23,11 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// patience bounds the wait for a request.
-const patience = 30 * time.Second
+// proxyTimeout bounds the wait for a request.
+const proxyTimeout = 30 * time.Second
 
-// sites returns the host names that exist.
-func sites() (names []string) {
+// siteNames returns the host names that exist.
+func siteNames() (names []string) {
 	addresses := []string{k3s.OfficialScript, k3s.OfficialReleases, k3s.OfficialChannels}
 	for _, named := range catalogue.Images {
 		addresses = append(addresses, named.URL, named.Checksums)
@@ -61,7 +61,7 @@ func (n Internet) Create(now time.Time) error {
 	if err != nil {
 		return err
 	}
-	template := &x509.Certificate{NotBefore: now.Add(-time.Hour), NotAfter: now.AddDate(10, 0, 0), DNSNames: sites()}
+	template := &x509.Certificate{NotBefore: now.Add(-time.Hour), NotAfter: now.AddDate(10, 0, 0), DNSNames: siteNames()}
 	template.Subject.CommonName = "the internet of a lab"
 	cert, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
@@ -84,7 +84,7 @@ func (n Internet) Serve(ctx context.Context, ln net.Listener, host string) error
 	if err != nil {
 		return err
 	}
-	server := &http.Server{Handler: n, ReadHeaderTimeout: patience, TLSConfig: &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12}}
+	server := &http.Server{Handler: n, ReadHeaderTimeout: proxyTimeout, TLSConfig: &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12}}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	err = server.ServeTLS(tunnels{ln, n.downFile(host)}, "", "")
 	if ctx.Err() != nil {
@@ -112,7 +112,7 @@ func (t tunnels) Accept() (net.Conn, error) {
 // connect answers the request to the proxy, and reports whether the tunnel is open. A client sends nothing more
 // before that answer, so the buffer takes no byte of the tunnel.
 func (t tunnels) connect(conn net.Conn) bool {
-	_ = conn.SetReadDeadline(time.Now().Add(patience))
+	_ = conn.SetReadDeadline(time.Now().Add(proxyTimeout))
 	req, err := http.ReadRequest(bufio.NewReader(conn))
 	if err != nil {
 		return false
@@ -124,7 +124,7 @@ func (t tunnels) connect(conn net.Conn) bool {
 	switch _, err := os.Stat(t.downFile); {
 	case err == nil:
 		status = "502 network is unreachable"
-	case req.Method != http.MethodConnect || !slices.Contains(sites(), req.URL.Hostname()):
+	case req.Method != http.MethodConnect || !slices.Contains(siteNames(), req.URL.Hostname()):
 		status = "502 the lab's internet has no such site"
 	default:
 		open = true

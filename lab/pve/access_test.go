@@ -38,12 +38,12 @@ acl:1:/vms/101:anna@pve:PVEVMUser:
 func TestDestroyTakesPoolPermissionsAndFirewallAlong(t *testing.T) {
 	for _, purge := range []string{"", "--purge"} {
 		w := newWorld(t)
-		w.must("qm", "create", "201", "--name", "a")
+		w.mustRun("qm", "create", "201", "--name", "a")
 		w.putPVE("user.cfg", userCfg)
 		w.putPVE("firewall/201.fw", "[OPTIONS]\nenable: 1\n")
 		w.putPVE("firewall/101.fw", "[OPTIONS]\nenable: 1\n")
 
-		w.must(strings.Fields("qm destroy 201 " + purge)...)
+		w.mustRun(strings.Fields("qm destroy 201 " + purge)...)
 		got := w.pve("user.cfg")
 		w.wantContains(got, "pool:home::101:local:\n", "acl:1:/vms/101:anna@pve:PVEVMUser:\n", "role:Watcher:")
 		w.wantLacks(got, "/vms/201")
@@ -52,9 +52,9 @@ func TestDestroyTakesPoolPermissionsAndFirewallAlong(t *testing.T) {
 	}
 }
 
-func TestAReplicationJobForbidsADestroyWithoutPurge(t *testing.T) {
+func TestReplicationJobForbidsADestroyWithoutPurge(t *testing.T) {
 	w := newWorld(t)
-	w.must("qm", "create", "201", "--name", "a")
+	w.mustRun("qm", "create", "201", "--name", "a")
 	w.putPVE("replication.cfg", "local: 201-0\n\ttarget pve2\n\nlocal: 101-0\n\ttarget pve2\n")
 	w.putPVE("jobs.cfg", "vzdump: all\n\tvmid 101,201\n\nvzdump: one\n\tschedule daily\n\tvmid 201\n\nvzdump: rest\n\texclude 201\n")
 
@@ -67,7 +67,7 @@ func TestAReplicationJobForbidsADestroyWithoutPurge(t *testing.T) {
 		t.Fatal("the VM was destroyed, want it kept")
 	}
 
-	w.must("qm", "destroy", "201", "--purge", "1")
+	w.mustRun("qm", "destroy", "201", "--purge", "1")
 	w.wantText("replication.cfg", w.pve("replication.cfg"), "local: 101-0\n\ttarget pve2\n")
 	w.wantText("jobs.cfg", w.pve("jobs.cfg"), "vzdump: all\n\tvmid 101\n\nvzdump: rest\n")
 }
@@ -75,18 +75,18 @@ func TestAReplicationJobForbidsADestroyWithoutPurge(t *testing.T) {
 func TestPoolsAndPermissionsAreSet(t *testing.T) {
 	w := newWorld(t)
 	w.putPVE("user.cfg", "user:anna@pve:1:0::::::\nuser:root@pam:1:0::::::\n")
-	w.must("pvesh", "create", "/pools", "--poolid", "home", "--comment", "all: of it")
-	w.must("qm", "create", "201", "--pool", "home")
-	w.must("qm", "create", "202")
-	w.must("pvesh", "set", "/pools", "--poolid", "home", "--vms", "202")
-	w.must("qm", "clone", "201", "203", "--pool", "home")
-	w.must("pvesh", "set", "/access/acl", "--path", "/vms/201", "--roles", "PVEVMUser,PVEAuditor", "--users", "anna@pve,root@pam", "--propagate", "0")
+	w.mustRun("pvesh", "create", "/pools", "--poolid", "home", "--comment", "all: of it")
+	w.mustRun("qm", "create", "201", "--pool", "home")
+	w.mustRun("qm", "create", "202")
+	w.mustRun("pvesh", "set", "/pools", "--poolid", "home", "--vms", "202")
+	w.mustRun("qm", "clone", "201", "203", "--pool", "home")
+	w.mustRun("pvesh", "set", "/access/acl", "--path", "/vms/201", "--roles", "PVEVMUser,PVEAuditor", "--users", "anna@pve,root@pam", "--propagate", "0")
 
 	want := "user:anna@pve:1:0::::::\nuser:root@pam:1:0::::::\n\n\npool:home:all%3A of it:201,202,203::\n\n\nacl:0:/vms/201:anna@pve:PVEAuditor,PVEVMUser:\n"
 	if got := w.pve("user.cfg"); got != want {
 		t.Errorf("user.cfg\n%s\nwant\n%s", got, want)
 	}
-	w.wantText("pools", w.must("pvesh", "get", "/pools", "--output-format", "json"), `[{"comment":"all: of it","poolid":"home"}]`+"\n")
+	w.wantText("pools", w.mustRun("pvesh", "get", "/pools", "--output-format", "json"), `[{"comment":"all: of it","poolid":"home"}]`+"\n")
 
 	for line, why := range map[string]string{
 		"pvesh set /pools --poolid none --vms 201":                              "pool 'none' does not exist",
@@ -102,9 +102,9 @@ func TestPoolsAndPermissionsAreSet(t *testing.T) {
 	}
 }
 
-func TestAnOpenConsoleIsATaskOfTheVM(t *testing.T) {
+func TestOpenConsoleIsATaskOfTheVM(t *testing.T) {
 	w := newWorld(t)
-	w.must("qm", "create", "201")
+	w.mustRun("qm", "create", "201")
 	closeConsole, err := w.OpenConsole(201)
 	if err != nil {
 		t.Fatal(err)

@@ -24,8 +24,8 @@ var (
 	pveshUsage string
 )
 
-// command finds the subcommand in args and runs it. schema.txt has its parameters.
-func (r *program) command(name, usage string, commands map[string]func(schema.Params) error, args []string) error {
+// runSubcommand finds the subcommand in args and runs it. schema.txt has its parameters.
+func (r *program) runSubcommand(name, usage string, commands map[string]func(schema.Params) error, args []string) error {
 	if len(args) == 0 {
 		return fail.With(255, "ERROR: no command specified\n%s", usage)
 	}
@@ -33,7 +33,7 @@ func (r *program) command(name, usage string, commands map[string]func(schema.Pa
 		args = append(strings.Fields(full), args[1:]...)
 	}
 
-	verb, rest, err := resolve(name, usage, args)
+	verb, rest, err := resolveCommand(name, usage, args)
 	if err != nil {
 		return err
 	}
@@ -101,9 +101,9 @@ var aliases = map[string]string{
 
 var usageCommand = regexp.MustCompile(`(?m)^ +\S+ ([a-z-]+(?: [a-z-]+)?) `)
 
-// resolve finds the command that args begin with. A word may be shortened as long as it
+// resolveCommand finds the command that args begin with. A word may be shortened as long as it
 // is the only one.
-func resolve(program, usage string, args []string) (name string, rest []string, err error) {
+func resolveCommand(program, usage string, args []string) (name string, rest []string, err error) {
 	var all []string
 	for _, m := range usageCommand.FindAllStringSubmatch(usage, -1) {
 		all = append(all, m[1])
@@ -133,7 +133,7 @@ func resolve(program, usage string, args []string) (name string, rest []string, 
 		case len(words) == 0:
 			return "", nil, fail.With(255, "ERROR: unknown command '%s'\n%s", said, usage)
 		case !slices.Contains(words, arg):
-			return "", nil, incomplete(said, usage)
+			return "", nil, incompleteCommandError(said, usage)
 		}
 
 		name += arg
@@ -142,11 +142,11 @@ func resolve(program, usage string, args []string) (name string, rest []string, 
 		}
 		name += " "
 	}
-	return "", nil, incomplete(said, usage)
+	return "", nil, incompleteCommandError(said, usage)
 }
 
-// incomplete is a command of which a part is missing: the usage shows what there is.
-func incomplete(said, usage string) error {
+// incompleteCommandError is a command of which a part is missing: the usage shows what there is.
+func incompleteCommandError(said, usage string) error {
 	head, _, _ := strings.Cut(usage, "\n")
 	var lines strings.Builder
 	for line := range strings.Lines(usage) {

@@ -12,7 +12,7 @@ func TestCreateAndSetRefuseInvalidOptions(t *testing.T) {
 	w := newWorld(t)
 	w.write("/var/lib/vz/template/iso/small.iso", "x")
 	w.write("/var/lib/vz/snippets/hook.sh", "#!/bin/sh\n")
-	w.must("qm", "create", "100", "--memory", "512", "--net0", "virtio,bridge=vmbr0")
+	w.mustRun("qm", "create", "100", "--memory", "512", "--net0", "virtio,bridge=vmbr0")
 
 	for line, why := range map[string]string{
 		"qm create 201 --scsi0 local:iso/small.iso":                           "explicit 'media=cdrom' is required for iso images",
@@ -37,8 +37,8 @@ func TestCreateAndSetRefuseInvalidOptions(t *testing.T) {
 	if err := os.Chmod(w.Path("/var/lib/vz/snippets/hook.sh"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	w.must("qm", "set", "100", "--hookscript", "local:snippets/hook.sh", "--cdrom", "local:iso/small.iso", "--tags", "Web B;web")
-	w.must("qm", "set", "100", "--ipconfig0", "ip=192.0.2.5/24,gw=192.0.2.1,ip6=2001:db8::5/64,gw6=2001:db8::1")
+	w.mustRun("qm", "set", "100", "--hookscript", "local:snippets/hook.sh", "--cdrom", "local:iso/small.iso", "--tags", "Web B;web")
+	w.mustRun("qm", "set", "100", "--ipconfig0", "ip=192.0.2.5/24,gw=192.0.2.1,ip6=2001:db8::5/64,gw6=2001:db8::1")
 	for _, line := range []string{"ide2: local:iso/small.iso,media=cdrom,size=1\n", "boot: order=net0;ide2\n", "tags: b;web\n"} {
 		if !strings.Contains(w.conf("100"), line) {
 			t.Errorf("no line %q in\n%s", line, w.conf("100"))

@@ -65,7 +65,7 @@ func (h *Host) Run(ctx context.Context, argv []string, stdin io.Reader, stdout, 
 
 	code := fail.Code(err)
 	if err != nil && err.Error() != "" {
-		fmt.Fprint(stderr, r.complaint(err))
+		fmt.Fprint(stderr, r.errorMessage(err))
 	}
 	_ = r.SimulateWork(name, cost.Work)
 	h.logCall(argv, begin, code)
@@ -74,8 +74,8 @@ func (h *Host) Run(ctx context.Context, argv []string, stdin io.Reader, stdout, 
 
 func (h *Host) program(c *node.Call) *program { return &program{VMs: qm.New(c)} }
 
-// load takes the time that loading Proxmox's modules takes, for a process that keeps them.
-func (h *Host) load(ctx context.Context) int {
+// simulateModuleLoad takes the time that loading Proxmox's modules takes, for a process that keeps them.
+func (h *Host) simulateModuleLoad(ctx context.Context) int {
 	if h.NewCall(ctx, nil, io.Discard, io.Discard).SimulateWork("perl", h.Cost("qm", nil).Startup) != nil {
 		return 1
 	}

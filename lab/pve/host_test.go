@@ -28,7 +28,7 @@ func madeByAgent(t *testing.T, change ...func(*node.Config)) *world {
 	w := newWorld(t, change...)
 	w.image("/root/img.raw", 64<<20)
 	w.write("/var/lib/vz/snippets/u.yaml", "#cloud-config\nhostname: k3s-1\n")
-	w.must(createArgs...)
+	w.mustRun(createArgs...)
 	return w
 }
 
@@ -42,8 +42,8 @@ func TestOneCreateMakesAGuestThatStartsAndLeavesNothing(t *testing.T) {
 	}
 	w.wantContains(w.conf("201"), "scsi0: local:201/vm-201-disk-0.raw,backup=0,discard=on,size=64M\n")
 
-	w.must("qm", "disk", "resize", "201", "scsi0", "1G")
-	w.must("qm", "start", "201")
+	w.mustRun("qm", "disk", "resize", "201", "scsi0", "1G")
+	w.mustRun("qm", "start", "201")
 	ci, err := disk.ReadCloudInit(w.Path("/var/lib/vz/images/201/vm-201-cloudinit.qcow2"))
 	w.check(err)
 	w.wantText("user-data", ci.UserData, "#cloud-config\nhostname: k3s-1\n")
@@ -58,8 +58,8 @@ func TestOneCreateMakesAGuestThatStartsAndLeavesNothing(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(disk.Tree(volume), "etc"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	w.must("qm", "stop", "201")
-	w.must("qm", "destroy", "201")
+	w.mustRun("qm", "stop", "201")
+	w.mustRun("qm", "destroy", "201")
 	for _, gone := range []string{"var/lib/vz/images/201", "run/qemu-server/201.pid", "sys/class/net/tap201i0", "etc/pve/qemu-server/201.conf"} {
 		if w.exists(gone) {
 			t.Errorf("%s is still there", gone)
@@ -69,7 +69,7 @@ func TestOneCreateMakesAGuestThatStartsAndLeavesNothing(t *testing.T) {
 
 func TestKVMIsStartedInASessionOfItsOwn(t *testing.T) {
 	w := madeByAgent(t)
-	w.must("qm", "start", "201")
+	w.mustRun("qm", "start", "201")
 	pid := w.Running("201")
 	if pid == 0 {
 		t.Fatal("not running")
@@ -99,8 +99,8 @@ func sessionOf(pid int) (int, error) {
 
 func TestCallsAreLoggedWithoutSecrets(t *testing.T) {
 	w := newWorld(t)
-	w.must("qm", "create", "101", "--cipassword", "hunter2")
-	w.must("qm", "set", "101", "--cipassword=hunter2")
+	w.mustRun("qm", "create", "101", "--cipassword", "hunter2")
+	w.mustRun("qm", "set", "101", "--cipassword=hunter2")
 	w.try("qm", "frobnicate")
 
 	data, err := os.ReadFile(filepath.Join(w.dir, "calls.jsonl"))
@@ -124,13 +124,13 @@ func TestCallsAreLoggedWithoutSecrets(t *testing.T) {
 func TestRealCostTakesTheMeasuredTime(t *testing.T) {
 	w := newWorld(t, func(c *node.Config) { c.QMCost = "real" })
 	begin := w.Now()
-	w.must("qm", "list")
+	w.mustRun("qm", "list")
 	if took := w.Now().Sub(begin); took != 705*time.Millisecond {
 		t.Errorf("qm list took %v, want 705ms", took)
 	}
 
 	begin = w.Now()
-	w.must("qm", "create", "101")
+	w.mustRun("qm", "create", "101")
 	if took := w.Now().Sub(begin); took != 813*time.Millisecond {
 		t.Errorf("qm create took %v, want 813ms", took)
 	}
@@ -161,7 +161,7 @@ func TestBlockStoragesNameVolumesWithoutExtension(t *testing.T) {
 
 	for i, st := range []string{"local-zfs", "local-lvm"} {
 		id := fmt.Sprint(301 + i)
-		w.must("qm", "create", id, "--bios", "ovmf", "--scsi0", st+":0,import-from=/root/img.raw", "--ide2", st+":cloudinit",
+		w.mustRun("qm", "create", id, "--bios", "ovmf", "--scsi0", st+":0,import-from=/root/img.raw", "--ide2", st+":cloudinit",
 			"--efidisk0", st+":1,efitype=4m,pre-enrolled-keys=0")
 		want := []string{"scsi0: " + st + ":vm-" + id + "-disk-0,size=64M", "ide2: " + st + ":vm-" + id + "-cloudinit,media=cdrom",
 			"efidisk0: " + st + ":vm-" + id + "-disk-1,efitype=4m,pre-enrolled-keys=0,size=" + []string{"1M", "4M"}[i]}
@@ -171,23 +171,23 @@ func TestBlockStoragesNameVolumesWithoutExtension(t *testing.T) {
 			}
 		}
 
-		w.must("qm", "disk", "resize", id, "scsi0", "+1G")
-		w.must("qm", "start", id)
-		w.must("qm", "stop", id)
-		path := strings.TrimSpace(w.must("pvesm", "path", st+":vm-"+id+"-disk-0"))
+		w.mustRun("qm", "disk", "resize", id, "scsi0", "+1G")
+		w.mustRun("qm", "start", id)
+		w.mustRun("qm", "stop", id)
+		path := strings.TrimSpace(w.mustRun("pvesm", "path", st+":vm-"+id+"-disk-0"))
 		w.wantText("path", path, []string{"/dev/zvol/rpool/data/", "/dev/pve/"}[i]+"vm-"+id+"-disk-0")
 		w.wantExists(path, true)
 
-		w.must("qm", "create", "40"+fmt.Sprint(i), "--name", "holder")
-		w.must("qm", "disk", "move", id, "scsi0", "--target-vmid", "40"+fmt.Sprint(i), "--target-disk", "scsi1")
-		w.must("qm", "destroy", id)
-		left := w.must("pvesm", "list", st)
+		w.mustRun("qm", "create", "40"+fmt.Sprint(i), "--name", "holder")
+		w.mustRun("qm", "disk", "move", id, "scsi0", "--target-vmid", "40"+fmt.Sprint(i), "--target-disk", "scsi1")
+		w.mustRun("qm", "destroy", id)
+		left := w.mustRun("pvesm", "list", st)
 		w.wantLacks(left, "vm-"+id)
 		w.wantContains(left, "vm-40"+fmt.Sprint(i)+"-disk-0")
 	}
 }
 
-func TestAFullStorageFailsACreateThatCleansUp(t *testing.T) {
+func TestFullStorageFailsACreateThatCleansUp(t *testing.T) {
 	w := newWorld(t)
 	w.write("/root/data.raw", strings.Repeat("data", 1<<18))
 	if err := w.Update(func(c *node.Config) { c.Storages[0].ForeignBytes = c.Storages[0].TotalBytes }); err != nil {
@@ -209,7 +209,7 @@ func TestVMIDsAreUniqueOverTheClusterAndContainers(t *testing.T) {
 		t.Fatal(err)
 	}
 	w2 := openWorld(t, w.dir, "pve2")
-	w2.must("qm", "create", "201", "--name", "there")
+	w2.mustRun("qm", "create", "201", "--name", "there")
 	w.write("etc/pve/lxc/105.conf", "memory: 64\n")
 
 	for id, where := range map[string]string{"201": "VM 201 already exists on node 'pve2'", "105": "CT 105 already exists on node 'pve1'"} {
@@ -252,8 +252,8 @@ func TestRRDLines(t *testing.T) {
 			`^pve2\.3-vm/201:\d+:k3s-1:running:0:1795374091:2:[\d.]+:1073741824:1073741824:67108864:0(:\d+){4}$`},
 	} {
 		w := madeByAgent(t, func(c *node.Config) { c.PVEVersion = version })
-		w.must("qm", "create", "101", "--name", "a", "--memory", "64")
-		w.must("qm", "start", "201")
+		w.mustRun("qm", "create", "101", "--name", "a", "--memory", "64")
+		w.mustRun("qm", "start", "201")
 		if err := w.WriteStat(time.Unix(1795374091, 0)); err != nil {
 			t.Fatal(err)
 		}
@@ -265,7 +265,7 @@ func TestRRDLines(t *testing.T) {
 			}
 		}
 
-		w.must("qm", "destroy", "101")
+		w.mustRun("qm", "destroy", "101")
 		_ = w.WriteStat(time.Unix(1795374101, 0))
 		data, _ = os.ReadFile(w.Path("etc/pve/.rrd"))
 		if !strings.Contains(string(data), "/101:0:a:") {
@@ -297,8 +297,8 @@ func TestVersionFileCounts(t *testing.T) {
 	}
 
 	before := read()
-	w.must("qm", "create", "101")
-	w.must("pvesm", "add", "dir", "second", "--path", "/mnt/second")
+	w.mustRun("qm", "create", "101")
+	w.mustRun("pvesm", "add", "dir", "second", "--path", "/mnt/second")
 	after := read()
 	if after.VMList <= before.VMList {
 		t.Errorf("version of vmlist = %d, want more than %d", after.VMList, before.VMList)
@@ -310,8 +310,8 @@ func TestVersionFileCounts(t *testing.T) {
 
 func TestLockFilesStay(t *testing.T) {
 	w := newWorld(t)
-	w.must("qm", "create", "101", "--scsi0", "local:1")
-	w.must("qm", "destroy", "101")
+	w.mustRun("qm", "create", "101", "--scsi0", "local:1")
+	w.mustRun("qm", "destroy", "101")
 	for _, f := range []string{"var/lock/qemu-server/lock-101.conf", "var/lock/pve-manager/pve-storage-local"} {
 		if !w.exists(f) {
 			t.Errorf("%s is gone", f)
@@ -322,10 +322,10 @@ func TestLockFilesStay(t *testing.T) {
 func TestAHookscriptRunsBeforeTheStart(t *testing.T) {
 	w := newWorld(t)
 	w.write("/var/lib/vz/snippets/hook.sh", "#!/bin/sh\necho hook $1 $2\ntouch /tmp/never\n[ $2 != pre-start ] || exit ${FAIL:-0}\n")
-	w.must("qm", "create", "101", "--hookscript", "local:snippets/hook.sh")
-	w.wantContains(w.must("qm", "start", "101"), "hook 101 pre-start\n", "hook 101 post-start\n")
+	w.mustRun("qm", "create", "101", "--hookscript", "local:snippets/hook.sh")
+	w.wantContains(w.mustRun("qm", "start", "101"), "hook 101 pre-start\n", "hook 101 post-start\n")
 
-	w.must("qm", "stop", "101")
+	w.mustRun("qm", "stop", "101")
 	w.write("/var/lib/vz/snippets/hook.sh", "exit 3\n")
 	w.wantExit(w.try("qm", "start", "101"), 255, "failed: exit code 3")
 	w.wantRunning("101", false)
@@ -353,14 +353,14 @@ func TestTwoCreatesOfOneVMID(t *testing.T) {
 	if ok != 1 || exists != 1 {
 		t.Errorf("results = %+v, want one success and one refusal because the VM exists", results)
 	}
-	if got := w.must("pvesm", "list", "local"); strings.Count(got, "130/") != 1 {
+	if got := w.mustRun("pvesm", "list", "local"); strings.Count(got, "130/") != 1 {
 		t.Errorf("want one volume of VM 130, got:\n%s", got)
 	}
 }
 
-// process starts a program of the host as one, with the storage's lock held, so
+// startBlockedProcess starts a program of the host as one, with the storage's lock held, so
 // that it waits in the middle of its create.
-func (w *world) process(argv ...string) (*exec.Cmd, func()) {
+func (w *world) startBlockedProcess(argv ...string) (*exec.Cmd, func()) {
 	w.Helper()
 	unlock, err := node.LockFile(w.Path("var/lock/pve-manager/pve-storage-local"))
 	if err != nil {
@@ -371,11 +371,11 @@ func (w *world) process(argv ...string) (*exec.Cmd, func()) {
 	if err := cmd.Start(); err != nil {
 		w.Fatal(err)
 	}
-	w.until("the create has claimed its VMID", func() bool { return strings.Contains(w.conf("138"), "lock: create") })
+	w.waitUntil("the create has claimed its VMID", func() bool { return strings.Contains(w.conf("138"), "lock: create") })
 	return cmd, unlock
 }
 
-func (w *world) until(what string, done func() bool) {
+func (w *world) waitUntil(what string, done func() bool) {
 	w.Helper()
 	for deadline := time.Now().Add(20 * time.Second); !done(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -386,8 +386,8 @@ func (w *world) until(what string, done func() bool) {
 
 func TestAKilledCreateLeavesItsLock(t *testing.T) {
 	w := newWorld(t)
-	cmd, unlock := w.process("create", "138", "--scsi0", "local:1")
-	w.until("its task is active", func() bool {
+	cmd, unlock := w.startBlockedProcess("create", "138", "--scsi0", "local:1")
+	w.waitUntil("its task is active", func() bool {
 		list, _ := w.TasksOf("138", "qmcreate")
 		return len(list) == 1 && list[0].PID == cmd.Process.Pid
 	})
@@ -400,13 +400,13 @@ func TestAKilledCreateLeavesItsLock(t *testing.T) {
 	w.wantContains(w.try("qm", "destroy", "138").stderr, "VM is locked (create)")
 
 	w.wantContains(w.read("var/log/pve/tasks/active"), "qmcreate:138:root@pam: 1 ", "unexpected status")
-	w.must("qm", "unlock", "138")
-	w.must("qm", "destroy", "138")
+	w.mustRun("qm", "unlock", "138")
+	w.mustRun("qm", "destroy", "138")
 }
 
-func TestATerminatedCreateCleansUp(t *testing.T) {
+func TestTerminatedCreateCleansUp(t *testing.T) {
 	w := newWorld(t)
-	cmd, unlock := w.process("create", "138", "--scsi0", "local:1")
+	cmd, unlock := w.startBlockedProcess("create", "138", "--scsi0", "local:1")
 	_ = cmd.Process.Signal(syscall.SIGTERM)
 	err := cmd.Wait()
 	unlock()
@@ -442,7 +442,7 @@ func TestAProgramOutlivesItsReader(t *testing.T) {
 func TestInstanceIDs(t *testing.T) {
 	w := madeByAgent(t)
 	id := func() string {
-		w.must("qm", "cloudinit", "update", "201")
+		w.mustRun("qm", "cloudinit", "update", "201")
 		ci, err := disk.ReadCloudInit(w.Path("/var/lib/vz/images/201/vm-201-cloudinit.qcow2"))
 		if err != nil {
 			t.Fatal(err)
@@ -457,7 +457,7 @@ func TestInstanceIDs(t *testing.T) {
 	}
 
 	w.write("/var/lib/vz/snippets/u.meta", "instance-id: \"mine\"\n")
-	w.must("qm", "set", "201", "--cicustom", "user=local:snippets/u.yaml,meta=local:snippets/u.meta")
+	w.mustRun("qm", "set", "201", "--cicustom", "user=local:snippets/u.yaml,meta=local:snippets/u.meta")
 	if got := id(); got != "mine" {
 		t.Errorf("its meta-data says mine, it is %s", got)
 	}

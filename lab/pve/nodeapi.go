@@ -37,7 +37,7 @@ func (r *program) apiResources(p schema.Params) (any, error) {
 			return nil, err
 		}
 		for _, id := range node.SortedIDs(s.VMs) {
-			owner, err := r.on(s.VMs[id].Node)
+			owner, err := r.onNode(s.VMs[id].Node)
 			if err != nil {
 				owner = r // which knows no more than the guest's place
 			}

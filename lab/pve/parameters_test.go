@@ -56,8 +56,8 @@ func (w *world) checkOnly(argv []string) (code int, said string) {
 	for name := range commands {
 		commands[name] = func(schema.Params) error { return nil }
 	}
-	if err := r.command(argv[0], usage, commands, argv[1:]); err != nil {
-		return fail.Code(err), r.complaint(err)
+	if err := r.runSubcommand(argv[0], usage, commands, argv[1:]); err != nil {
+		return fail.Code(err), r.errorMessage(err)
 	}
 	return 0, ""
 }

@@ -19,8 +19,8 @@ func (w *world) pendingOf(vmid string) (main, pending string) {
 // records 372 to 392 show memory, cores, agent, name, NICs and disks.
 func TestSetOnARunningVMHotplugsOrStaysPending(t *testing.T) {
 	w := newWorld(t, func(c *node.Config) { c.Bridges = append(c.Bridges, node.BridgeConfig{Name: "vmbr1"}) })
-	w.must("qm", "create", "201", "--memory", "1024", "--net0", "virtio=BC:24:11:00:00:01,bridge=vmbr0", "--scsi0", "local:1", "--agent", "1", "--ostype", "l26", "--boot", "order=scsi0")
-	w.must("qm", "start", "201")
+	w.mustRun("qm", "create", "201", "--memory", "1024", "--net0", "virtio=BC:24:11:00:00:01,bridge=vmbr0", "--scsi0", "local:1", "--agent", "1", "--ostype", "l26", "--boot", "order=scsi0")
+	w.mustRun("qm", "start", "201")
 
 	for _, c := range []struct{ options, main, pending string }{
 		{"--tags a;b --onboot 1 --startup order=2 --description x", "onboot: 1", ""},
@@ -42,7 +42,7 @@ func TestSetOnARunningVMHotplugsOrStaysPending(t *testing.T) {
 		{"--net1 virtio=BC:24:11:00:00:02,bridge=vmbr0", "", "net1: virtio=BC:24:11:00:00:02,bridge=vmbr0"},
 		{"--sata0 local:1", "", "sata0: local:201/vm-201-disk-2.raw,size=1G"},
 	} {
-		w.must(append([]string{"qm", "set", "201"}, strings.Fields(c.options)...)...)
+		w.mustRun(append([]string{"qm", "set", "201"}, strings.Fields(c.options)...)...)
 		main, pending := w.pendingOf("201")
 		key, _, _ := strings.Cut(strings.TrimPrefix(c.options, "--"), " ")
 		w.wantContains(main, "\n"+c.main)
@@ -54,16 +54,16 @@ func TestSetOnARunningVMHotplugsOrStaysPending(t *testing.T) {
 
 	w.wantExists("/sys/class/net/vmbr1/brif/tap201i0", true)
 	w.wantExists("/sys/class/net/vmbr0/brif/tap201i0", false)
-	w.wantContains(w.must("qm", "pending", "201"), "cur memory: 1024\nnew memory: 2048\n", "new cores: 2\n")
+	w.wantContains(w.mustRun("qm", "pending", "201"), "cur memory: 1024\nnew memory: 2048\n", "new cores: 2\n")
 
 	// A value that is in force already is no change.
-	w.must("qm", "set", "201", "--memory", "1024")
+	w.mustRun("qm", "set", "201", "--memory", "1024")
 	if _, pending := w.pendingOf("201"); strings.Contains(pending, "memory") {
 		t.Errorf("memory is still pending:\n%s", pending)
 	}
 
-	w.must("qm", "set", "201", "--memory", "4096")
-	w.must("qm", "reboot", "201")
+	w.mustRun("qm", "set", "201", "--memory", "4096")
+	w.mustRun("qm", "reboot", "201")
 	main, _ := w.pendingOf("201")
 	w.wantContains(main, "\nmemory: 4096\n", "\nnet1: ")
 	w.wantLacks(w.conf("201"), "[PENDING]")
@@ -72,21 +72,21 @@ func TestSetOnARunningVMHotplugsOrStaysPending(t *testing.T) {
 
 func TestRevertAndDetachOnARunningVM(t *testing.T) {
 	w := newWorld(t)
-	w.must("qm", "create", "201", "--memory", "1024", "--scsi0", "local:1", "--scsi1", "local:1", "--sata0", "local:1", "--boot", "order=scsi0")
-	w.must("qm", "start", "201")
+	w.mustRun("qm", "create", "201", "--memory", "1024", "--scsi0", "local:1", "--scsi1", "local:1", "--sata0", "local:1", "--boot", "order=scsi0")
+	w.mustRun("qm", "start", "201")
 
-	w.must("qm", "set", "201", "--memory", "2048", "--delete", "sata0")
+	w.mustRun("qm", "set", "201", "--memory", "2048", "--delete", "sata0")
 	_, pending := w.pendingOf("201")
 	w.wantText("pending", pending, "\ndelete: sata0\nmemory: 2048\n\n")
-	w.must("qm", "set", "201", "--revert", "memory,sata0")
+	w.mustRun("qm", "set", "201", "--revert", "memory,sata0")
 	w.wantLacks(w.conf("201"), "[PENDING]")
 
 	// The new disk of a change that is reverted stays, and belongs to no slot.
-	w.must("qm", "set", "201", "--sata1", "local:1")
-	w.must("qm", "set", "201", "--revert", "sata1")
+	w.mustRun("qm", "set", "201", "--sata1", "local:1")
+	w.mustRun("qm", "set", "201", "--revert", "sata1")
 	w.wantContains(w.conf("201"), "\nunused0: local:201/vm-201-disk-3.raw\n")
 
-	w.must("qm", "disk", "resize", "201", "scsi1", "+1G")
+	w.mustRun("qm", "disk", "resize", "201", "scsi1", "+1G")
 	st, err := os.Stat(w.Path("/var/lib/vz/images/201/vm-201-disk-1.raw"))
 	w.check(err)
 	if st.Size() != 2<<30 {
@@ -94,16 +94,16 @@ func TestRevertAndDetachOnARunningVM(t *testing.T) {
 	}
 	w.wantContains(w.conf("201"), "vm-201-disk-1.raw,size=2G\n")
 
-	w.must("qm", "disk", "unlink", "201", "--idlist", "scsi1")
+	w.mustRun("qm", "disk", "unlink", "201", "--idlist", "scsi1")
 	main, _ := w.pendingOf("201")
 	w.wantLacks(main, "\nscsi1: ")
 	w.wantContains(main, "\nunused1: local:201/vm-201-disk-1.raw\n")
 
-	w.must("qm", "set", "201", "--delete", "sata0", "--force", "1")
+	w.mustRun("qm", "set", "201", "--delete", "sata0", "--force", "1")
 	_, pending = w.pendingOf("201")
 	w.wantContains(pending, "\ndelete: !sata0\n")
-	w.must("qm", "stop", "201")
-	w.must("qm", "start", "201")
+	w.mustRun("qm", "stop", "201")
+	w.mustRun("qm", "start", "201")
 	w.wantLacks(w.conf("201"), "disk-2")
 	w.wantExists("/var/lib/vz/images/201/vm-201-disk-2.raw", false)
 }
@@ -112,7 +112,7 @@ func TestVLANTagNeedsASuitableBridge(t *testing.T) {
 	w := newWorld(t, func(c *node.Config) {
 		c.Bridges = append(c.Bridges, node.BridgeConfig{Name: "ovs", OVS: true}, node.BridgeConfig{Name: "vnet1", VNet: true}, node.BridgeConfig{Name: "vmbr1"})
 	})
-	w.must("qm", "create", "201", "--memory", "64")
+	w.mustRun("qm", "create", "201", "--memory", "64")
 
 	for _, c := range []struct{ nic, refusal string }{
 		{"bridge=vmbr1,tag=30", "no physical interface on bridge 'vmbr1'"},
@@ -120,7 +120,7 @@ func TestVLANTagNeedsASuitableBridge(t *testing.T) {
 		{"bridge=vmbr1,trunks=10", "vlan aware feature"},
 		{"bridge=ovs,tag=30", ""},
 	} {
-		w.must("qm", "set", "201", "--net0", "virtio,"+c.nic)
+		w.mustRun("qm", "set", "201", "--net0", "virtio,"+c.nic)
 		got := w.try("qm", "start", "201")
 		if starts := c.refusal == ""; (got.code == 0) != starts {
 			t.Errorf("qm start with %s = %+v, want success: %t", c.nic, got, starts)

@@ -75,7 +75,7 @@ func Main(argv []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	modules := os.Getenv(node.Modules)
 	_ = os.Unsetenv(node.Modules) // it is the lab's, not the program's
 	if modules == "load" {
-		return h.load(ctx)
+		return h.simulateModuleLoad(ctx)
 	}
 	h.loaded = modules == "loaded"
 	return h.Run(ctx, argv, stdin, stdout, stderr)
@@ -108,9 +108,9 @@ func hostOf(program string) (string, error) {
 	return "", errors.New("does not lie on a simulated host")
 }
 
-// complaint is what the program says of an error: with the usage of the command where
+// errorMessage is what the program says of an error: with the usage of the command where
 // a parameter was wrong.
-func (r *program) complaint(err error) string {
+func (r *program) errorMessage(err error) string {
 	text := err.Error()
 	var b *fail.BadParams
 	if errors.As(err, &b) {
@@ -132,9 +132,9 @@ func (r *program) dispatch(name string, args []string) error {
 
 	switch name {
 	case "qm":
-		return r.command("qm", qmUsage, r.Commands(), args)
+		return r.runSubcommand("qm", qmUsage, r.Commands(), args)
 	case "pvesm":
-		return r.command("pvesm", pvesmUsage, r.PvesmCommands(), args)
+		return r.runSubcommand("pvesm", pvesmUsage, r.PvesmCommands(), args)
 	case "pvesh":
 		return r.pvesh(args)
 	case "vzdump":

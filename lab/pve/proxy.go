@@ -36,7 +36,7 @@ type apiAnswer struct {
 	body   map[string]any // nil for none
 }
 
-func refusal(code int, reason string) apiAnswer {
+func errorAnswer(code int, reason string) apiAnswer {
 	return apiAnswer{code, reason, map[string]any{"data": nil, "message": reason + "\n"}}
 }
 
@@ -88,7 +88,7 @@ func (h *Host) answer(req *http.Request) apiAnswer {
 	case rights == nil:
 		return apiAnswer{code: http.StatusUnauthorized, reason: "Authentication failed!"}
 	case req.Method != http.MethodGet:
-		return refusal(http.StatusForbidden, "Permission check failed")
+		return errorAnswer(http.StatusForbidden, "Permission check failed")
 	case path == "/access/permissions":
 		all := rights.Effective()
 		if one := req.URL.Query().Get("path"); one != "" {
@@ -98,15 +98,15 @@ func (h *Host) answer(req *http.Request) apiAnswer {
 	}
 
 	if err := node.Refresh(h.Pmxcfs()); err != nil {
-		return refusal(http.StatusInternalServerError, err.Error())
+		return errorAnswer(http.StatusInternalServerError, err.Error())
 	}
 	r := h.program(h.DaemonCall())
-	target, err := r.on(nodeIn(path))
+	target, err := r.onNode(nodeIn(path))
 	switch {
 	case errors.Is(err, errNodeOff):
 		return apiAnswer{code: 595, reason: "No route to host"}
 	case err != nil:
-		return refusal(http.StatusInternalServerError, err.Error())
+		return errorAnswer(http.StatusInternalServerError, err.Error())
 	case target != r && target.apiClosed():
 		return apiAnswer{code: 595, reason: "Connection refused"}
 	}
@@ -125,8 +125,8 @@ func (r *program) get(req *http.Request, path string, rights *cluster.Rights) ap
 		reason := fmt.Sprintf("Method 'GET %s' not implemented", path)
 		return apiAnswer{http.StatusNotImplemented, reason, map[string]any{"data": nil, "message": reason}}
 	}
-	if object, privilege := needs(e.Pattern, p); object != "" && !rights.Has(object, privilege) {
-		return refusal(http.StatusForbidden, fmt.Sprintf("Permission check failed (%s, %s)", object, privilege))
+	if object, privilege := requiredPrivilege(e.Pattern, p); object != "" && !rights.Has(object, privilege) {
+		return errorAnswer(http.StatusForbidden, fmt.Sprintf("Permission check failed (%s, %s)", object, privilege))
 	}
 
 	query := schema.Params{}
@@ -142,22 +142,22 @@ func (r *program) get(req *http.Request, path string, rights *cluster.Rights) ap
 	var bad *fail.BadParams
 	switch {
 	case errors.As(err, &bad):
-		got := refusal(http.StatusBadRequest, "Parameter verification failed.")
+		got := errorAnswer(http.StatusBadRequest, "Parameter verification failed.")
 		got.body["errors"] = bad.Faults
 		return got
 	case err != nil:
 		reason, _, _ := strings.Cut(err.Error(), "\n")
-		return refusal(http.StatusInternalServerError, reason)
+		return errorAnswer(http.StatusInternalServerError, reason)
 	}
 
 	if list, ok := data.([]any); ok {
-		data = slices.DeleteFunc(list, func(entry any) bool { return hidden(e.Pattern, entry, rights) })
+		data = slices.DeleteFunc(list, func(entry any) bool { return isHiddenFromToken(e.Pattern, entry, rights) })
 	}
 	return apiAnswer{http.StatusOK, "OK", map[string]any{"data": data}}
 }
 
-// needs returns the privilege without which an endpoint answers 403, and the path on which it is needed.
-func needs(pattern string, p schema.Params) (object, privilege string) {
+// requiredPrivilege returns the privilege without which an endpoint answers 403, and the path on which it is needed.
+func requiredPrivilege(pattern string, p schema.Params) (object, privilege string) {
 	switch {
 	case p["vmid"] != "":
 		return "/vms/" + p["vmid"], "VM.Audit"
@@ -171,8 +171,8 @@ func needs(pattern string, p schema.Params) (object, privilege string) {
 	return "", ""
 }
 
-// hidden reports whether a list omits an entry, because the token may not see it.
-func hidden(pattern string, entry any, rights *cluster.Rights) bool {
+// isHiddenFromToken reports whether a list omits an entry, because the token may not see it.
+func isHiddenFromToken(pattern string, entry any, rights *cluster.Rights) bool {
 	m, _ := entry.(map[string]any)
 	switch {
 	case pattern == "access/acl":

@@ -20,7 +20,7 @@ import (
 )
 
 // The simulated pveproxy refuses, hides and fails as the recorded one did.
-func TestTheProxyAnswersAsRecorded(t *testing.T) {
+func TestProxyAnswersAsRecorded(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

@@ -37,7 +37,7 @@ func (r *program) pvesh(args []string) error {
 		return r.withUsage(fail.With(2, "400 not enough arguments"))
 	}
 
-	switch other, err := r.on(nodeIn(args[1])); {
+	switch other, err := r.onNode(nodeIn(args[1])); {
 	case errors.Is(err, errNodeOff), err == nil && other != r && other.Config().Faults.NoNodeSSH:
 		return fail.With(255, "proxy handler failed: ssh: connect to host %s port 22: No route to host", nodeIn(args[1]))
 	case err != nil:
@@ -220,8 +220,8 @@ func nodeIn(path string) string {
 
 var errNodeOff = errors.New("the node is off")
 
-// on returns the same call on another node of the cluster. For "" and for its own node, it returns r.
-func (r *program) on(name string) (*program, error) {
+// onNode returns the same call on another node of the cluster. For "" and for its own node, it returns r.
+func (r *program) onNode(name string) (*program, error) {
 	if name == "" || name == "localhost" || name == r.Config().NodeName {
 		return r, nil
 	}

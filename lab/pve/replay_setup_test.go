@@ -24,18 +24,18 @@ func (w *replayer) prepare(r record) {
 	n := r.number()
 	switch {
 	case n >= 37 && n <= 91, n == 137, n == 145, n == 147:
-		w.forget("101")
+		w.removeVM("101")
 	}
 	if setup, ok := setups[n]; ok {
 		setup(w, r)
 	}
 }
 
-// forget removes a VM with everything of it.
-func (w *replayer) forget(vmids ...string) {
+// removeVM removes a VM with everything of it.
+func (w *replayer) removeVM(vmids ...string) {
 	w.Helper()
 	for _, id := range vmids {
-		w.halt(id)
+		w.killAndCleanUp(id)
 		_ = os.Remove(w.ConfPath(id))
 		folders, _ := filepath.Glob(w.Path("mnt/*/images", id))
 		for _, dir := range append(folders, w.Path("var/lib/vz/images", id)) {
@@ -47,14 +47,14 @@ func (w *replayer) forget(vmids ...string) {
 	}
 }
 
-// halt kills a VM's kvm and cleans up after it.
-func (w *replayer) halt(vmid string) {
-	w.signal(vmid, syscall.SIGKILL)
+// killAndCleanUp kills a VM's kvm and cleans up after it.
+func (w *replayer) killAndCleanUp(vmid string) {
+	w.killKVM(vmid, syscall.SIGKILL)
 	_ = w.RemoveRunFiles(vmid)
 }
 
-// signal kills a VM's kvm and waits until it is gone.
-func (w *replayer) signal(vmid string, sig syscall.Signal) {
+// killKVM kills a VM's kvm and waits until it is gone.
+func (w *replayer) killKVM(vmid string, sig syscall.Signal) {
 	pid := w.Running(vmid)
 	if pid == 0 {
 		return
@@ -63,7 +63,7 @@ func (w *replayer) signal(vmid string, sig syscall.Signal) {
 	if sig == syscall.SIGSTOP {
 		return
 	}
-	for deadline := time.Now().Add(10 * time.Second); alive(pid) && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(10 * time.Second); isAlive(pid) && time.Now().Before(deadline); {
 		time.Sleep(time.Millisecond)
 	}
 }
@@ -113,8 +113,8 @@ func (w *replayer) lockFile(path string) {
 	w.release = unlock
 }
 
-// canned gives the guest agent of the stand-in an answer to a command.
-func (w *replayer) canned(command, answer string) {
+// setAgentAnswer gives the guest agent of the stand-in an answer to a command.
+func (w *replayer) setAgentAnswer(command, answer string) {
 	w.write("/tmp/agent/"+command+".json", answer)
 }
 
@@ -146,7 +146,7 @@ func do(lines ...string) setup {
 	return func(w *replayer, _ record) {
 		w.Helper()
 		for _, line := range lines {
-			w.must(strings.Fields(line)...)
+			w.mustRun(strings.Fields(line)...)
 		}
 	}
 }
@@ -160,11 +160,11 @@ func all(list ...setup) setup {
 	}
 }
 
-// itself places the configuration that the record shows: it changes nothing.
-func itself(w *replayer, r record) { w.put(r.vmid(), *r.After.Conf) }
+// placeRecordedConfig places the configuration that the record shows: it changes nothing.
+func placeRecordedConfig(w *replayer, r record) { w.put(r.vmid(), *r.After.Conf) }
 
-// shown places the configuration that the record prints.
-func shown(w *replayer, r record) {
+// placePrintedConfig places the configuration that the record prints.
+func placePrintedConfig(w *replayer, r record) {
 	var b strings.Builder
 	for line := range strings.Lines(r.Stdout) {
 		if d, ok := strings.CutPrefix(line, "description: "); ok {
@@ -175,8 +175,8 @@ func shown(w *replayer, r record) {
 	w.put(r.vmid(), b.String())
 }
 
-func forget(vmids ...string) setup { return func(w *replayer, _ record) { w.forget(vmids...) } }
-func halt(vmid string) setup       { return func(w *replayer, _ record) { w.halt(vmid) } }
+func forget(vmids ...string) setup { return func(w *replayer, _ record) { w.removeVM(vmids...) } }
+func halt(vmid string) setup       { return func(w *replayer, _ record) { w.killAndCleanUp(vmid) } }
 
 func flock(vmid string) setup {
 	return func(w *replayer, _ record) { w.lockFile("var/lock/qemu-server/lock-" + vmid + ".conf") }
@@ -210,7 +210,7 @@ func locked(vmid, lock string) setup {
 
 // answers has the agent give what the record shows.
 func answers(command string) setup {
-	return func(w *replayer, r record) { w.canned(command, r.Stdout) }
+	return func(w *replayer, r record) { w.setAgentAnswer(command, r.Stdout) }
 }
 
 const (
@@ -258,9 +258,9 @@ var setups = map[int]setup{
 	},
 	145: do("pvesm add dir isoonly --path /mnt/isoonly --content iso"),
 	146: func(w *replayer, r record) {
-		w.must("pvesm", "remove", "isoonly")
+		w.mustRun("pvesm", "remove", "isoonly")
 		w.setStorage("small", func(s *node.StorageConfig) { s.TotalBytes = 24 << 20 })
-		w.must("pvesm", "add", "dir", "small", "--path", "/mnt/small", "--content", "images")
+		w.mustRun("pvesm", "add", "dir", "small", "--path", "/mnt/small", "--content", "images")
 	},
 	149: all(forget("101"), do("qm create 101 --name x")),
 	150: func(w *replayer, _ record) {
@@ -286,11 +286,11 @@ var setups = map[int]setup{
 	306: do("qm create 118 --name unref --scsi0 local:1", "pvesm alloc local 118 vm-118-disk-9.qcow2 1G"),
 	307: do("qm create 118 --name unref --scsi0 local:1"),
 	309: func(w *replayer, r record) {
-		w.must("qm", "create", "119", "--scsi0", "local:1")
+		w.mustRun("qm", "create", "119", "--scsi0", "local:1")
 		_ = os.Remove(w.Path("var/lib/vz/images/119/vm-119-disk-0.raw"))
 	},
 	310: do(make120, make121, make122),
-	324: func(w *replayer, _ record) { w.canned("mute", "") },
+	324: func(w *replayer, _ record) { w.setAgentAnswer("mute", "") },
 	325: func(w *replayer, _ record) { _ = os.Remove(w.Path("/tmp/agent/mute.json")) },
 	337: busyQMP, 338: busyQMP,
 	341: answers("guest-info"), 342: answers("guest-get-osinfo"), 343: answers("guest-network-get-interfaces"),
@@ -311,7 +311,7 @@ var setups = map[int]setup{
 	426: do("qm set 121 --agent 1", "qm start 121"),
 	431: flock("121"),
 	432: func(w *replayer, r record) {
-		w.must("qm", "start", "121")
+		w.mustRun("qm", "start", "121")
 		sleeper := exec.Command("sleep", "60")
 		if err := sleeper.Start(); err != nil {
 			w.Fatal(err)
@@ -327,54 +327,54 @@ var setups = map[int]setup{
 		fails123("--scsi0 local:1")(w, r)
 		_ = os.RemoveAll(w.Path("var/lib/vz/images/123"))
 	},
-	438: shown,
+	438: placePrintedConfig,
 	440: fails123("--memory 9999999"), 441: fails123("--memory 64000"), 444: fails123("--machine pc-i440fx-99.0"), 445: fails123("--args -foo"),
-	447: all(forget("123"), do("qm create 123 --name f --memory 64 --net0 virtio=AA:BB:CC:00:00:01,bridge=vmbr0", "qm start 123"), shown),
+	447: all(forget("123"), do("qm create 123 --name f --memory 64 --net0 virtio=AA:BB:CC:00:00:01,bridge=vmbr0", "qm start 123"), placePrintedConfig),
 	451: func(w *replayer, r record) {
-		w.forget("123", "124")
+		w.removeVM("123", "124")
 		w.put("125", "this is not a line\nbogus: 1\ncores: zero\nmemory: 64\nname: bad_name\n")
 	},
 	454: halt("125"),
 	455: func(w *replayer, _ record) { w.put("126", "") },
-	457: itself,
+	457: placeRecordedConfig,
 	459: func(w *replayer, r record) {
-		w.forget("127")
-		w.must("qm", "start", "122")
-		w.signal("122", syscall.SIGKILL)
+		w.removeVM("127")
+		w.mustRun("qm", "start", "122")
+		w.killKVM("122", syscall.SIGKILL)
 		_ = w.Host.Cleanup()
 	},
 	464: func(w *replayer, r record) {
-		w.halt("122")
+		w.killAndCleanUp("122")
 		w.write("run/qemu-server/122.pid", "4194000\n")
 	},
 	466: func(w *replayer, r record) {
-		w.halt("122")
+		w.killAndCleanUp("122")
 		w.write("run/qemu-server/122.pid", "1\n")
 	},
 	468: func(w *replayer, r record) {
 		_ = os.Remove(w.RunFile("122", "pid"))
-		w.must("qm", "start", "122")
+		w.mustRun("qm", "start", "122")
 		_ = os.Rename(w.RunFile("122", "pid"), w.Path("tmp/122.pid"))
 	},
 	471: func(w *replayer, r record) {
 		_ = os.Rename(w.Path("tmp/122.pid"), w.RunFile("122", "pid"))
-		w.signal("122", syscall.SIGTERM)
+		w.killKVM("122", syscall.SIGTERM)
 		_ = w.Host.Cleanup()
 	},
 	472: func(w *replayer, r record) {
-		w.must("qm", "start", "122")
-		w.signal("122", syscall.SIGSTOP)
+		w.mustRun("qm", "start", "122")
+		w.killKVM("122", syscall.SIGSTOP)
 	},
-	478: flock("122"), 479: all(shown, flock("122")), 480: flock("122"), 483: flock("122"), 484: flock("122"), 485: flock("122"), 486: flock("122"), 487: flock("122"), 488: flock("122"),
+	478: flock("122"), 479: all(placePrintedConfig, flock("122")), 480: flock("122"), 483: flock("122"), 484: flock("122"), 485: flock("122"), 486: flock("122"), 487: flock("122"), 488: flock("122"),
 	495: func(w *replayer, r record) {
-		w.forget("128")
-		w.must("qm", "create", "137", "--name", "k")
+		w.removeVM("128")
+		w.mustRun("qm", "create", "137", "--name", "k")
 		ctx, cancel := context.WithCancelCause(context.Background())
 		cancel(node.ErrInterrupted)
 		w.ctx = ctx
 	},
 	499: func(w *replayer, r record) {
-		w.forget("137")
+		w.removeVM("137")
 		w.put("138", "lock: create\n")
 		w.write("var/lib/vz/images/138/vm-138-disk-0.raw", "half")
 	},
@@ -387,7 +387,7 @@ var setups = map[int]setup{
 		}
 	}),
 	570: all(mount(true), do("pvesm add dir offline --path /mnt/offline --is_mountpoint 1 --content images,snippets", "qm create 141 --name off --memory 64 --scsi0 offline:0.01"), mount(false)),
-	574: shown,
+	574: placePrintedConfig,
 	581: all(do("pvesm remove offline", "qm create 143 --name ci --memory 64 --scsi0 local:0,import-from=/root/src/src.raw --ide2 local:cloudinit --net0 virtio,bridge=vmbr0"), func(w *replayer, r record) {
 		w.write("/var/lib/vz/snippets/hook.sh", "#!/bin/sh\necho hook $1 $2\nexit 0\n")
 		if err := os.Chmod(w.Path("/var/lib/vz/snippets/hook.sh"), 0o755); err != nil {
@@ -400,25 +400,25 @@ var setups = map[int]setup{
 	596: halt("143"),
 	602: halt("143"),
 	603: func(w *replayer, r record) {
-		w.forget("143")
+		w.removeVM("143")
 		if w.Running("122") == 0 {
-			w.must("qm", "start", "122")
+			w.mustRun("qm", "start", "122")
 		}
 		host := w.Host
 		pid := host.Running("122")
 		time.AfterFunc(300*time.Millisecond, func() { _ = node.Terminate(pid, syscall.SIGTERM) })
 	},
-	604: func(w *replayer, r record) { w.halt("122"); itself(w, r) },
+	604: func(w *replayer, r record) { w.killAndCleanUp("122"); placeRecordedConfig(w, r) },
 	605: func(w *replayer, r record) {},
 	608: do("qm create 144 --name v --memory 64 --net0 virtio,bridge=vmbr0,tag=42"),
 	609: func(w *replayer, r record) {
-		w.forget("144")
-		w.must("qm", "create", "144", "--name", "v", "--memory", "64", "--machine", "q35")
+		w.removeVM("144")
+		w.mustRun("qm", "create", "144", "--name", "v", "--memory", "64", "--machine", "q35")
 	},
 	612: all(forget("144"), do("qm start 122")),
 	617: func(w *replayer, r record) {},
 	625: func(w *replayer, r record) {
-		w.halt("122")
+		w.killAndCleanUp("122")
 		w.edit("122", only("description"))
 	},
 	639: func(w *replayer, r record) {
@@ -445,35 +445,35 @@ var setups = map[int]setup{
 	},
 	679: func(w *replayer, r record) {
 		w.config(func(c *node.Config) { c.NoQMEventd = true })
-		w.must("qm", "start", "122")
+		w.mustRun("qm", "start", "122")
 	},
 	681: func(w *replayer, r record) {
-		w.signal("122", syscall.SIGKILL)
+		w.killKVM("122", syscall.SIGKILL)
 		_ = w.Host.Cleanup()
 	},
 	687: func(w *replayer, r record) {
-		w.halt("122")
+		w.killAndCleanUp("122")
 		w.config(func(c *node.Config) { c.NoQMEventd = false })
 	},
 	693: do("qm create 144 --name v --memory 64 --net0 virtio,bridge=vmbr0,firewall=1"),
 	695: func(w *replayer, r record) {
-		w.must("qm", "start", "144")
-		w.signal("144", syscall.SIGKILL)
+		w.mustRun("qm", "start", "144")
+		w.killKVM("144", syscall.SIGKILL)
 		_ = w.Host.Cleanup()
 	},
 	697: func(w *replayer, r record) {
-		w.forget("144", "120", "121")
+		w.removeVM("144", "120", "121")
 		for _, r := range records(w.T) {
 			if r.name == "712-locked-running-stop-skiplock" {
 				w.put("122", *r.After.Conf)
 			}
 		}
-		w.must("qm", "start", "122", "--skiplock")
+		w.mustRun("qm", "start", "122", "--skiplock")
 	},
 	710: func(w *replayer, r record) {
 		if strings.Contains(r.name, "reassign") {
-			w.must("qm", "create", "171", "--name", "a", "--memory", "64", "--scsi0", "local:1", "--scsi1", "local:1", "--boot", "order=scsi0")
-			w.must("qm", "create", "172", "--name", "hold", "--memory", "64")
+			w.mustRun("qm", "create", "171", "--name", "a", "--memory", "64", "--scsi0", "local:1", "--scsi1", "local:1", "--boot", "order=scsi0")
+			w.mustRun("qm", "create", "172", "--name", "hold", "--memory", "64")
 		}
 	},
 	715: do("qm create 171 --name a --memory 64 --scsi0 local:1"),
@@ -485,8 +485,8 @@ var setups = map[int]setup{
 	},
 	721: do("pvesm add dir tdir --path /mnt/tdir --content images", "qm create 175 --name b --memory 64 --scsi0 tdir:1", "pvesm set tdir --disable 1"),
 	722: do("pvesm set tdir --disable 0"),
-	724: itself,
-	726: func(w *replayer, r record) { w.must("qm", "template", "176") },
+	724: placeRecordedConfig,
+	726: func(w *replayer, r record) { w.mustRun("qm", "template", "176") },
 }
 
 // jsonConf is the configuration file that an API answer was made from.

@@ -199,7 +199,7 @@ func (w *replayer) replay(r record) {
 		if vmid == "" || text == nil {
 			continue
 		}
-		if diff := cmp.Diff(norm(*text), norm(w.conf(vmid))); diff != "" {
+		if diff := cmp.Diff(normalize(*text), normalize(w.conf(vmid))); diff != "" {
 			w.Errorf("configuration of %s afterwards (-real +simulated):\n%s", vmid, diff)
 		}
 		// The next record speaks of this one's MACs and uuids.
@@ -211,7 +211,7 @@ func (w *replayer) replay(r record) {
 
 	if r.After.Storage != "" {
 		data, _ := os.ReadFile(w.Path("etc/pve/storage.cfg"))
-		if diff := cmp.Diff(norm(r.After.Storage), norm(string(data))); diff != "" {
+		if diff := cmp.Diff(normalize(r.After.Storage), normalize(string(data))); diff != "" {
 			w.Errorf("storage.cfg afterwards (-real +simulated):\n%s", diff)
 		}
 	}
@@ -247,7 +247,7 @@ func (w *replayer) perform(r record) result {
 		}
 	}
 
-	h := w.reopened()
+	h := w.reopenHost()
 	if slices.Contains(runsOutOfTime, r.number()) {
 		h.SetTime(w.clock, hasty)
 		w.clock.impatient = true
@@ -288,10 +288,10 @@ func (w *replayer) compare(r record, got result) {
 		want = normJSON(w.T, want, r)
 		have = normJSON(w.T, have, r)
 	}
-	if diff := cmp.Diff(norm(want), norm(have)); diff != "" {
+	if diff := cmp.Diff(normalize(want), normalize(have)); diff != "" {
 		w.Errorf("stdout (-real +simulated):\n%s", diff)
 	}
-	if diff := cmp.Diff(norm(r.Stderr), norm(got.stderr)); diff != "" {
+	if diff := cmp.Diff(normalize(r.Stderr), normalize(got.stderr)); diff != "" {
 		w.Errorf("stderr (-real +simulated):\n%s", diff)
 	}
 }
@@ -312,7 +312,7 @@ func (w *replayer) compareTasks(r record) {
 		upid, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
 		_, status, _ := strings.Cut(rest, " ")
 		f := strings.Split(upid, ":")
-		return task{strings.Join(f[5:8], ":"), norm(status), norm(log)}
+		return task{strings.Join(f[5:8], ":"), normalize(status), normalize(log)}
 	}
 
 	var want, have []task
@@ -407,8 +407,8 @@ var normRules = []struct {
 
 var contentLine = regexp.MustCompile(`(?m)^\tcontent (.*)$`)
 
-// norm replaces what is random or of the moment.
-func norm(s string) string {
+// normalize replaces what is random or of the moment.
+func normalize(s string) string {
 	for _, r := range normRules {
 		s = r.find.ReplaceAllString(s, r.put)
 	}

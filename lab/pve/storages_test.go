@@ -19,13 +19,13 @@ var storageRecords = map[string]map[int]func(*world){
 	"lvm-thick":         {},
 	"lvmthin-life":      {},
 	"zfs-life":          {0: typed("pvesm alloc local-zfs 9000 base-9000-disk-0 32G")},
-	"lvmthin-data-full": {0: func(w *world) { w.use("small", 12<<30, 12<<30) }},
+	"lvmthin-data-full": {0: func(w *world) { w.setStorageUsage("small", 12<<30, 12<<30) }},
 	"lvmthin-metadata-full": {0: func(w *world) {
-		w.use("small", 12<<30, 3267611118)
+		w.setStorageUsage("small", 12<<30, 3267611118)
 		w.check(w.Storages().FillMetadata("small", true))
 	}},
 	"lvmthin-threshold": {0: func(w *world) {
-		w.use("tiny", 100<<20, 84<<20)
+		w.setStorageUsage("tiny", 100<<20, 84<<20)
 		w.write("etc/lvm/lvm.conf", "activation {\n\tthin_pool_autoextend_threshold = 80\n}\n")
 	}},
 	"lvmthin-killed": {0: typed("qm create 200 --scsi0 local-lvm:32 --scsi1 local-lvm:1 --scsi30 local-lvm:cloudinit; qm create 204; " +
@@ -38,10 +38,10 @@ var storageRecords = map[string]map[int]func(*world){
 		3: func(w *world) { w.check(w.Storages().Deactivate()) },
 	},
 	"zfs-full": {
-		0: func(w *world) { w.use("local-zfs", 15091392, 12103680) },
+		0: func(w *world) { w.setStorageUsage("local-zfs", 15091392, 12103680) },
 		4: func(w *world) {
-			w.must("pvesm", "free", "local-zfs:vm-150-disk-0")
-			w.use("local-zfs", 15428<<10, 15428<<10)
+			w.mustRun("pvesm", "free", "local-zfs:vm-150-disk-0")
+			w.setStorageUsage("local-zfs", 15428<<10, 15428<<10)
 		},
 	},
 	"zfs-hold": {0: typed("qm create 9001 --scsi0 tank:1; qm template 9001; qm clone 9001 200; zfs hold keep tank/vm-200-disk-0@repl")},
@@ -59,7 +59,7 @@ var storageRecords = map[string]map[int]func(*world){
 func typed(commands string) func(*world) {
 	return func(w *world) {
 		for command := range strings.SplitSeq(commands, "; ") {
-			w.must(strings.Fields(command)...)
+			w.mustRun(strings.Fields(command)...)
 		}
 	}
 }
@@ -71,8 +71,8 @@ func (w *world) check(err error) {
 	}
 }
 
-// use sets the size of a storage, and what others use of it.
-func (w *world) use(storage string, total, used int64) {
+// setStorageUsage sets the size of a storage, and what others use of it.
+func (w *world) setStorageUsage(storage string, total, used int64) {
 	w.check(w.Update(func(c *node.Config) {
 		s := &c.Storages[slices.IndexFunc(c.Storages, func(s node.StorageConfig) bool { return s.Name == storage })]
 		s.TotalBytes = total
@@ -92,7 +92,7 @@ func recordedStorages(c *node.Config) {
 
 var recordedCommand = regexp.MustCompile(`(?ms)^\$ ([^\n]*)\n(.*?)^\[exit (\d+)\]`)
 
-func TestTheStoragesFollowTheirRecords(t *testing.T) {
+func TestStoragesMatchTheirRecordings(t *testing.T) {
 	for name, before := range storageRecords {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, recordedStorages)
@@ -114,7 +114,7 @@ func TestTheStoragesFollowTheirRecords(t *testing.T) {
 				for line := range strings.Lines(got.stderr) {
 					got.out += "stderr| " + line
 				}
-				if !slices.Equal(essence(got.out), essence(m[2])) || strconv.Itoa(got.code) != m[3] {
+				if !slices.Equal(essentialLines(got.out), essentialLines(m[2])) || strconv.Itoa(got.code) != m[3] {
 					t.Errorf("the lab:\n%s[exit %d]\nthe record:\n%s", got.out, got.code, m[0])
 				}
 			}
@@ -158,8 +158,8 @@ var (
 	useOfStorage = regexp.MustCompile(` +\d+ +\d+ +(\d+)\.\d\d%`)
 )
 
-// essence returns the lines that must agree. It sorts them, because Proxmox takes a VM's disks in random order.
-func essence(out string) []string {
+// essentialLines returns the lines that must agree. It sorts them, because Proxmox takes a VM's disks in random order.
+func essentialLines(out string) []string {
 	out = useOfStorage.ReplaceAllString(accidental.ReplaceAllString(out, ""), " $1%")
 	return slices.Sorted(strings.SplitSeq(strings.TrimRight(out, "\n"), "\n"))
 }

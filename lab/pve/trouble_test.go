@@ -9,8 +9,8 @@ import (
 	"github.com/homeiac/homelab/lab/pve/node"
 )
 
-// trouble changes what is wrong with the world's host.
-func (w *world) trouble(change func(*node.Faults)) {
+// changeFaults changes what is wrong with the world's host.
+func (w *world) changeFaults(change func(*node.Faults)) {
 	w.Helper()
 	if err := w.Update(func(c *node.Config) { change(&c.Faults) }); err != nil {
 		w.Fatal(err)
@@ -19,7 +19,7 @@ func (w *world) trouble(change func(*node.Faults)) {
 
 func TestHungProgramResumesAfterTheFault(t *testing.T) {
 	w := newWorld(t)
-	w.trouble(func(tr *node.Faults) { tr.Hang = true })
+	w.changeFaults(func(tr *node.Faults) { tr.Hang = true })
 	done := make(chan result, 1)
 	other := openWorld(t, w.dir, w.Config().Name) // a Host is for one goroutine
 	go func() { done <- other.try("qm", "create", "201", "--name", "late") }()
@@ -33,16 +33,16 @@ func TestHungProgramResumesAfterTheFault(t *testing.T) {
 		t.Error("it changed something while it hung")
 	}
 
-	w.trouble(func(tr *node.Faults) { tr.Hang = false })
+	w.changeFaults(func(tr *node.Faults) { tr.Hang = false })
 	if r := <-done; r.code != 0 {
 		t.Errorf("qm create after the fault = %+v, want exit code 0", r)
 	}
 	w.wantContains(w.conf("201"), "name: late")
 }
 
-func TestAHungHostWritesNoStatistics(t *testing.T) {
+func TestHungHostWritesNoStatistics(t *testing.T) {
 	w := newWorld(t)
-	w.trouble(func(tr *node.Faults) { tr.Hang = true })
+	w.changeFaults(func(tr *node.Faults) { tr.Hang = true })
 	if err := w.WriteStat(time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -69,12 +69,12 @@ func TestChangingCommandsFailAtOnceAndOthersDoNot(t *testing.T) {
 		{"destroy", "qm set 201 --memory 512", 0},
 		{"disk move", "qm disk move 201 scsi0 --target-vmid 202", 255},
 	} {
-		w.trouble(func(tr *node.Faults) { tr.Fail = nil })
+		w.changeFaults(func(tr *node.Faults) { tr.Fail = nil })
 		if strings.Contains(c.argv, "disk move") {
-			w.must("qm", "create", "202")
+			w.mustRun("qm", "create", "202")
 		}
 
-		w.trouble(func(tr *node.Faults) { tr.Fail = []string{c.fail} })
+		w.changeFaults(func(tr *node.Faults) { tr.Fail = []string{c.fail} })
 		got := w.try(strings.Fields(c.argv)...)
 		if got.code != c.code {
 			t.Errorf("%s: exit %d, want %d: %s%s", c.argv, got.code, c.code, got.out, got.stderr)
@@ -101,8 +101,8 @@ func TestOfflineStorageReturnsWithItsVolumes(t *testing.T) {
 	for _, id := range []string{"data", "local-zfs", "local-lvm"} {
 		t.Run(id, func(t *testing.T) {
 			w := newWorld(t, threeStorages)
-			w.must("qm", "create", "201", "--scsi0", "local:1", "--scsi1", id+":1")
-			before := w.must("pvesm", "list", id)
+			w.mustRun("qm", "create", "201", "--scsi0", "local:1", "--scsi1", id+":1")
+			before := w.mustRun("pvesm", "list", id)
 			conf := w.conf("201")
 			if err := w.WriteStat(w.Now()); err != nil {
 				t.Fatal(err)
@@ -111,7 +111,7 @@ func TestOfflineStorageReturnsWithItsVolumes(t *testing.T) {
 			if err := w.TakeStorage(id, true); err != nil {
 				t.Fatal(err)
 			}
-			for line := range strings.Lines(w.must("pvesm", "status")) {
+			for line := range strings.Lines(w.mustRun("pvesm", "status")) {
 				if f := strings.Fields(line); f[0] == id && f[2] != "inactive" {
 					t.Errorf("status = %q, want inactive", line)
 				}
@@ -131,7 +131,7 @@ func TestOfflineStorageReturnsWithItsVolumes(t *testing.T) {
 			if err := w.TakeStorage(id, false); err != nil {
 				t.Fatal(err)
 			}
-			if got := w.must("pvesm", "list", id); got != before {
+			if got := w.mustRun("pvesm", "list", id); got != before {
 				t.Errorf("it came back as\n%swas\n%s", got, before)
 			}
 			w.wantText("configuration", w.conf("201"), conf)
@@ -139,14 +139,14 @@ func TestOfflineStorageReturnsWithItsVolumes(t *testing.T) {
 				w.wantExists("/mnt/data/stray", false)
 			}
 			w.wantContains(w.read("etc/pve/.rrd"), "/"+id+":")
-			w.must("qm", "start", "201")
+			w.mustRun("qm", "start", "201")
 		})
 	}
 }
 
 func TestClockSkewKeepsTheUptime(t *testing.T) {
 	w := newWorld(t)
-	w.trouble(func(tr *node.Faults) { tr.ClockSkew = time.Hour })
+	w.changeFaults(func(tr *node.Faults) { tr.ClockSkew = time.Hour })
 	h, err := Open(w.Outside())
 	if err != nil {
 		t.Fatal(err)
@@ -168,30 +168,30 @@ func TestDiskMovesToAPlaceholderVMAndBack(t *testing.T) {
 	} {
 		t.Run(id, func(t *testing.T) {
 			w := newWorld(t, threeStorages)
-			w.must("qm", "create", "201", "--scsi0", "local:1", "--scsi1", id+":1,backup=0")
-			w.must("qm", "create", "900", "--name", "hl-holder-k3s-1")
+			w.mustRun("qm", "create", "201", "--scsi0", "local:1", "--scsi1", id+":1,backup=0")
+			w.mustRun("qm", "create", "900", "--name", "hl-holder-k3s-1")
 			move := func(from, to string) []string {
 				return []string{"qm", "disk", "move", from, "scsi1", "--target-vmid", to, "--target-disk", "scsi1"}
 			}
 
-			w.must("qm", "start", "201")
+			w.mustRun("qm", "start", "201")
 			w.wantFailure("while the source VM is running", move("201", "900")...)
 
-			w.must("qm", "stop", "201")
-			w.must(move("201", "900")...)
+			w.mustRun("qm", "stop", "201")
+			w.mustRun(move("201", "900")...)
 			w.wantLacks(w.conf("201"), "scsi1", "unused")
 			w.wantContains(w.conf("900"), "scsi1: "+names[0]+",backup=0,size=1G\n")
 
-			w.must("qm", "destroy", "201")
-			w.must("qm", "create", "201", "--scsi0", "local:1")
-			w.must("qm", "set", "201", "--scsi1", "local:1")
+			w.mustRun("qm", "destroy", "201")
+			w.mustRun("qm", "create", "201", "--scsi0", "local:1")
+			w.mustRun("qm", "set", "201", "--scsi1", "local:1")
 			w.wantFailure("Target disk key 'scsi1' is already in use for VM '201'", move("900", "201")...)
 
-			w.must("qm", "set", "201", "--delete", "scsi1")
-			w.must(move("900", "201")...)
+			w.mustRun("qm", "set", "201", "--delete", "scsi1")
+			w.mustRun(move("900", "201")...)
 			w.wantContains(w.conf("201"), "scsi1: "+names[1]+",backup=0,size=1G\n")
-			w.must("qm", "destroy", "900")
-			w.wantContains(w.must("pvesm", "list", id), names[1])
+			w.mustRun("qm", "destroy", "900")
+			w.wantContains(w.mustRun("pvesm", "list", id), names[1])
 		})
 	}
 }
@@ -201,9 +201,9 @@ func TestDestroyOfAnHAResourceNeedsPurge(t *testing.T) {
 	w.write("/etc/pve/ha/resources.cfg", "vm: 200\n\tstate started\n\nvm: 201\n\tgroup big\n\tstate stopped\n\nct: 201\n\tstate started\n")
 	w.write("/etc/pve/jobs.cfg", "vzdump: nightly\n\tvmid 100,201\n")
 
-	w.wantContains(w.must("qm", "start", "201"), "Requesting HA start for VM 201")
+	w.wantContains(w.mustRun("qm", "start", "201"), "Requesting HA start for VM 201")
 	w.wantRunning("201", true)
-	w.wantContains(w.must("qm", "stop", "201"), "Requesting HA stop for VM 201")
+	w.wantContains(w.mustRun("qm", "stop", "201"), "Requesting HA stop for VM 201")
 	w.wantRunning("201", false)
 
 	got := w.try("qm", "destroy", "201")
@@ -212,17 +212,17 @@ func TestDestroyOfAnHAResourceNeedsPurge(t *testing.T) {
 	}
 	w.wantText("stderr", got.stderr, "unable to remove VM 201 - used in HA resources and purge parameter not set.\n")
 
-	w.must("qm", "destroy", "201", "--purge", "1")
+	w.mustRun("qm", "destroy", "201", "--purge", "1")
 	w.wantText("resources.cfg", w.read("etc/pve/ha/resources.cfg"), "vm: 200\n\tstate started\n\nct: 201\n\tstate started\n")
 	w.wantText("jobs.cfg", w.read("etc/pve/jobs.cfg"), "vzdump: nightly\n\tvmid 100\n")
 }
 
-func TestTheTaskLogSaysWhoStoppedAVM(t *testing.T) {
+func TestTaskLogSaysWhoStoppedAVM(t *testing.T) {
 	w := madeByAgent(t)
-	w.must("qm", "start", "201")
-	w.must("qm", "suspend", "201")
-	w.must("qm", "resume", "201")
-	w.must("qm", "stop", "201")
+	w.mustRun("qm", "start", "201")
+	w.mustRun("qm", "suspend", "201")
+	w.mustRun("qm", "resume", "201")
+	w.mustRun("qm", "stop", "201")
 	index, err := os.ReadFile(w.Path("var/log/pve/tasks/index"))
 	if err != nil {
 		t.Fatal(err)

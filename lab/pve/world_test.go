@@ -104,7 +104,7 @@ func (w *world) killAll() {
 	for _, id := range ids {
 		if pid := w.Running(id); pid != 0 {
 			_ = node.Terminate(pid, syscall.SIGKILL)
-			for alive(pid) {
+			for isAlive(pid) {
 				time.Sleep(time.Millisecond)
 			}
 		}
@@ -129,14 +129,14 @@ func (w *world) tryInput(stdin string, argv ...string) result {
 	if bin == "" {
 		w.Fatalf("no program %s", argv[0])
 	}
-	h := w.reopened()
+	h := w.reopenHost()
 	var out, stderr bytes.Buffer
 	code := h.Run(context.Background(), append([]string{w.Path(bin)}, argv[1:]...), strings.NewReader(stdin), &out, &stderr)
 	return result{code, out.String(), stderr.String()}
 }
 
-// reopened returns the host with the settings that it has now, which every program reads.
-func (w *world) reopened() *Host {
+// reopenHost returns the host with the settings that it has now, which every program reads.
+func (w *world) reopenHost() *Host {
 	w.Helper()
 	h, err := Open(w.Outside())
 	if err != nil {
@@ -146,8 +146,8 @@ func (w *world) reopened() *Host {
 	return h
 }
 
-// must runs a program that has to succeed and returns its output.
-func (w *world) must(argv ...string) string {
+// mustRun runs a program that has to succeed and returns its output.
+func (w *world) mustRun(argv ...string) string {
 	w.Helper()
 	got := w.try(argv...)
 	if got.code != 0 {
@@ -188,8 +188,8 @@ func (w *world) exists(path string) bool {
 	return err == nil
 }
 
-// alive says whether a process exists and is no zombie.
-func alive(pid int) bool {
+// isAlive says whether a process exists and is no zombie.
+func isAlive(pid int) bool {
 	if unix.Kill(pid, 0) != nil {
 		return false
 	}

@@ -142,13 +142,13 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		page := "<!DOCTYPE html>\n<html><title>Sign in</title><p>Please accept the terms of this network.</p></html>\n" + strings.Repeat(" ", 1024)
 		w.Header().Set("Content-Type", "text/html")
 		n, _ := io.WriteString(w, page)
-		s.sent(a.n, int64(n))
+		s.recordSent(a.n, int64(n))
 	default:
 		s.serve(w, r, a)
 	}
 }
 
-func (s *Server) sent(request int, n int64) {
+func (s *Server) recordSent(request int, n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.count += n
@@ -242,7 +242,7 @@ func (s *Server) send(w io.Writer, r *http.Request, a *answer) {
 			panic(http.ErrAbortHandler)
 		}
 		n, err = w.Write(buf[:n])
-		s.sent(a.n, int64(n))
+		s.recordSent(a.n, int64(n))
 		if err != nil {
 			panic(http.ErrAbortHandler)
 		}
@@ -258,7 +258,7 @@ func (s *Server) send(w io.Writer, r *http.Request, a *answer) {
 
 	for left := a.GoesOn; left > 0; {
 		n, err := w.Write(buf[:min(Step, left)])
-		s.sent(a.n, int64(n))
+		s.recordSent(a.n, int64(n))
 		if err != nil {
 			return
 		}
@@ -283,7 +283,7 @@ func (c Synthetic) ReadAt(p []byte, off int64) (int, error) {
 	for i := 0; i < n; {
 		at := off + int64(i)
 		var word [8]byte
-		binary.LittleEndian.PutUint64(word[:], mix(c.Seed+uint64(at/8)))
+		binary.LittleEndian.PutUint64(word[:], splitmix64(c.Seed+uint64(at/8)))
 		i += copy(p[i:n], word[at%8:])
 	}
 	for i, b := range []byte{0x55, 0xaa} {
@@ -298,8 +298,8 @@ func (c Synthetic) ReadAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// mix is splitmix64.
-func mix(x uint64) uint64 {
+// splitmix64 is splitmix64.
+func splitmix64(x uint64) uint64 {
 	x += 0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb

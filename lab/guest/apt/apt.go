@@ -25,8 +25,8 @@ const aptFails = 100
 
 const downRepository = "http://mirror.lab.example/debian/dists/stable"
 
-// failing returns each repository that fails, with the cause.
-func (s System) failing(m Mirror) (all [][2]string) {
+// failingRepositories returns each repository that fails, with the cause.
+func (s System) failingRepositories(m Mirror) (all [][2]string) {
 	if m.Unauthorized {
 		all = append(all, [2]string{s.Paid, "401  Unauthorized [IP: 192.0.2.1 443]"})
 	}
@@ -44,7 +44,7 @@ func (s System) Update(_ context.Context, c *shell.Call) int {
 	}
 
 	if slices.Contains(c.Argv, "--print-uris") {
-		for _, repository := range s.failing(m) {
+		for _, repository := range s.failingRepositories(m) {
 			c.Printf("'%s/InRelease' InRelease 0 \n", repository[0])
 		}
 		return 0
@@ -57,7 +57,7 @@ func (s System) Update(_ context.Context, c *shell.Call) int {
 		level = "E"
 		code = aptFails
 	}
-	for _, repository := range s.failing(m) {
+	for _, repository := range s.failingRepositories(m) {
 		fmt.Fprintf(c.Stderr, "%s: Failed to fetch %s/InRelease  %s\n", level, repository[0], repository[1])
 	}
 	return code
@@ -69,17 +69,17 @@ func (s System) DistUpgrade(ctx context.Context, c *shell.Call) int {
 	if err != nil {
 		return c.Fail("%v", err)
 	}
-	st, err := s.status()
+	st, err := s.readStatus()
 	if err != nil {
 		return c.Fail("%v", err)
 	}
 
-	changes := slices.DeleteFunc(m.offer(s.Distribution), func(ch change) bool {
+	changes := slices.DeleteFunc(m.offeredChanges(s.Distribution), func(ch change) bool {
 		r, known := st[ch.name]
 		return known && r.version == ch.to
 	})
 	toFetch := slices.DeleteFunc(slices.Clone(changes), func(ch change) bool {
-		_, err := s.FS.Stat(ch.archive())
+		_, err := s.FS.Stat(ch.archivePath())
 		return ch.to == "" || err == nil
 	})
 
@@ -120,7 +120,7 @@ func (ch change) String() string {
 	return fmt.Sprintf("Inst %s [%s] (%s lab [amd64])", ch.name, ch.from, ch.to)
 }
 
-func (ch change) archive() string {
+func (ch change) archivePath() string {
 	return "/var/cache/apt/archives/" + ch.name + "_" + ch.to + "_amd64.deb"
 }
 
@@ -128,7 +128,7 @@ func (s System) download(ctx context.Context, c *shell.Call, m Mirror, changes [
 	if len(changes) == 0 {
 		return 0
 	}
-	if failing := s.failing(m); len(failing) > 0 {
+	if failing := s.failingRepositories(m); len(failing) > 0 {
 		fmt.Fprintf(c.Stderr, "E: Failed to fetch %s/%s.deb  %s\n", failing[0][0], changes[0].name, failing[0][1])
 		return aptFails
 	}
@@ -140,7 +140,7 @@ func (s System) download(ctx context.Context, c *shell.Call, m Mirror, changes [
 
 	for i, ch := range changes {
 		c.Printf("Get:%d http://archive.lab.example stable/main amd64 %s amd64 %s [500 kB]\n", i+1, ch.name, ch.to)
-		if err := s.FS.Put(ch.archive(), nil, 0o644); err != nil {
+		if err := s.FS.Put(ch.archivePath(), nil, 0o644); err != nil {
 			return c.Fail("%v", err)
 		}
 	}
@@ -163,7 +163,7 @@ func (s System) install(ctx context.Context, c *shell.Call, m Mirror, st status,
 	}
 
 	if len(changes) > 0 {
-		if err := errors.Join(s.write(st), s.FS.Put(journalFile, nil, 0o644)); err != nil {
+		if err := errors.Join(s.writeStatus(st), s.FS.Put(journalFile, nil, 0o644)); err != nil {
 			return c.Fail("%v", err)
 		}
 		s.Wait(ctx, "install", m.Install)

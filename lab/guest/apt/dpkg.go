@@ -36,7 +36,7 @@ func (s System) WithLock(c *shell.Call, work func() int) int {
 	}
 
 	files := map[string]string{lockFile: "", "/proc/77/comm": "apt-get\n", "/proc/77/fd/0": "", lockTable: "1: POSIX  ADVISORY  WRITE 77 00:01:1 0 EOF\n"}
-	defer s.remove(lockTable) //nolint:errcheck // the next apt-get reports a lock that is left
+	defer s.removeIfExists(lockTable) //nolint:errcheck // the next apt-get reports a lock that is left
 	for name, text := range files {
 		if err := s.FS.Put(name, []byte(text), 0o644); err != nil {
 			return c.Fail("%v", err)
@@ -62,7 +62,7 @@ type record struct{ state, version string }
 
 var stanza = regexp.MustCompile(`Package: (\S+)\nStatus: (.+)\n(?:Version: (\S*)\n)?`)
 
-func (s System) status() (status, error) {
+func (s System) readStatus() (status, error) {
 	text, err := s.FS.ReadFile(statusFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -74,7 +74,7 @@ func (s System) status() (status, error) {
 	return st, nil
 }
 
-func (s System) write(st status) error {
+func (s System) writeStatus(st status) error {
 	var text []byte
 	for _, name := range slices.Sorted(maps.Keys(st)) {
 		text = fmt.Appendf(text, "Package: %s\nStatus: %s\nVersion: %s\n\n", name, st[name].state, st[name].version)
@@ -85,8 +85,8 @@ func (s System) write(st status) error {
 // Configure is dpkg --configure -a.
 func (s System) Configure(_ context.Context, c *shell.Call) int {
 	m, err := ReadMirror(s.LabDir, s.Name)
-	st, statusErr := s.status()
-	if err = errors.Join(err, statusErr, s.remove(journalFile)); err != nil {
+	st, statusErr := s.readStatus()
+	if err = errors.Join(err, statusErr, s.removeIfExists(journalFile)); err != nil {
 		return c.Fail("%v", err)
 	}
 
@@ -102,7 +102,7 @@ func (s System) Configure(_ context.Context, c *shell.Call) int {
 		}
 
 		st[name] = record{installed, st[name].version}
-		if err := errors.Join(s.makeBootable(name), s.askForReboot(name), s.write(st)); err != nil {
+		if err := errors.Join(s.makeBootable(name), s.askForReboot(name), s.writeStatus(st)); err != nil {
 			return c.Fail("%v", err)
 		}
 	}
@@ -134,7 +134,7 @@ func (s System) askForReboot(name string) error {
 
 // ListStates is dpkg-query -W -f '${db:Status-Abbrev} ${Package}\n'.
 func (s System) ListStates(_ context.Context, c *shell.Call) int {
-	st, err := s.status()
+	st, err := s.readStatus()
 	if err != nil {
 		return c.Fail("%v", err)
 	}

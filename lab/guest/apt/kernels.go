@@ -18,7 +18,7 @@ func (d Distribution) kernelOf(name string) (version string, isKernel bool) {
 	return strings.TrimSuffix(version, suffix), isKernel
 }
 
-func simulates(c *shell.Call) bool {
+func isSimulation(c *shell.Call) bool {
 	return slices.Contains(c.Argv, "--simulate") || slices.Contains(c.Argv, "-s")
 }
 
@@ -57,24 +57,24 @@ func (s System) removeKernels(c *shell.Call, names []string) int {
 		if !isKernel {
 			return c.Refuse("anything but kernels")
 		}
-		if simulates(c) {
+		if isSimulation(c) {
 			c.Printf("Remv %s [1.0]\n", name)
 			continue
 		}
 
-		st, err := s.status()
+		st, err := s.readStatus()
 		if err != nil {
 			return c.Fail("%v", err)
 		}
 		delete(st, name)
-		if err := errors.Join(s.write(st), s.remove("/boot/vmlinuz-"+version), s.remove("/boot/initrd.img-"+version)); err != nil {
+		if err := errors.Join(s.writeStatus(st), s.removeIfExists("/boot/vmlinuz-"+version), s.removeIfExists("/boot/initrd.img-"+version)); err != nil {
 			return c.Fail("%v", err)
 		}
 	}
 	return 0
 }
 
-func (s System) remove(file string) error {
+func (s System) removeIfExists(file string) error {
 	if err := s.FS.Remove(file); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

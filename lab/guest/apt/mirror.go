@@ -114,8 +114,8 @@ type change struct {
 	kernel   string
 }
 
-// offer lists the changes of the mirror's round, for a machine that never had an update.
-func (m Mirror) offer(d Distribution) (all []change) {
+// offeredChanges lists the changes of the mirror's round, for a machine that never had an update.
+func (m Mirror) offeredChanges(d Distribution) (all []change) {
 	version := fmt.Sprintf("1.%d", m.Round)
 	if slices.Contains(m.Kinds, Removal) {
 		all = append(all, change{name: fmt.Sprintf("libold%d", m.Round), from: "1.0"}, change{name: fmt.Sprintf("libnew%d", m.Round), to: version})

@@ -111,7 +111,7 @@ func Parse(userData string) (Config, error) {
 			continue
 		}
 
-		known, err := c.key(key, val)
+		known, err := c.parseKey(key, val)
 		switch {
 		case err != nil:
 			errs = append(errs, fmt.Errorf("%s: %w", key, err))
@@ -122,7 +122,7 @@ func Parse(userData string) (Config, error) {
 
 	if usersNode == nil {
 		c.Users = []User{c.defaultUser()}
-	} else if err := c.users(usersNode); err != nil {
+	} else if err := c.parseUsers(usersNode); err != nil {
 		errs = append(errs, fmt.Errorf("users: %w", err))
 	}
 	return c, errors.Join(errs...)
@@ -132,7 +132,7 @@ func (c *Config) defaultUser() User {
 	return User{Name: c.DefaultUser, Default: true, Sudo: []string{"ALL=(ALL) NOPASSWD:ALL"}, Shell: "/bin/bash"}
 }
 
-func (c *Config) key(key string, val *yaml.Node) (known bool, err error) {
+func (c *Config) parseKey(key string, val *yaml.Node) (known bool, err error) {
 	known = true
 	switch key {
 	case "hostname":
@@ -165,7 +165,7 @@ func (c *Config) key(key string, val *yaml.Node) (known bool, err error) {
 	case "ssh_deletekeys":
 		err = val.Decode(&c.DeleteHostKeys)
 	case "write_files":
-		err = c.files(val)
+		err = c.parseFiles(val)
 	case "fs_setup":
 		err = c.fileSystems(val)
 	case "mounts":
@@ -185,9 +185,9 @@ func (c *Config) key(key string, val *yaml.Node) (known bool, err error) {
 	case "package_update":
 		err = val.Decode(&c.PackageUpdate)
 	case "runcmd":
-		c.RunCmd, err = commands(val)
+		c.RunCmd, err = parseRuncmd(val)
 	case "bootcmd":
-		c.BootCmd, err = commands(val)
+		c.BootCmd, err = parseRuncmd(val)
 	case "locale":
 		err = val.Decode(&c.Locale)
 	case "timezone":
@@ -198,9 +198,9 @@ func (c *Config) key(key string, val *yaml.Node) (known bool, err error) {
 	return known, err
 }
 
-// commands turns runcmd's items into lines of shell: a string is one, a list is
+// parseRuncmd turns runcmd's items into lines of shell: a string is one, a list is
 // an argument vector.
-func commands(val *yaml.Node) ([]string, error) {
+func parseRuncmd(val *yaml.Node) ([]string, error) {
 	var out []string
 	for _, n := range val.Content {
 		switch n.Kind {
@@ -242,7 +242,7 @@ func (c *Config) fileSystems(val *yaml.Node) error {
 	return nil
 }
 
-func (c *Config) files(val *yaml.Node) error {
+func (c *Config) parseFiles(val *yaml.Node) error {
 	var items []struct {
 		Path        string    `yaml:"path"`
 		Content     string    `yaml:"content"`
@@ -290,7 +290,7 @@ func (c *Config) files(val *yaml.Node) error {
 	return nil
 }
 
-func (c *Config) users(val *yaml.Node) error {
+func (c *Config) parseUsers(val *yaml.Node) error {
 	for _, n := range val.Content {
 		if n.Kind == yaml.ScalarNode {
 			if n.Value == "default" {

@@ -52,9 +52,9 @@ func ParseNetwork(text string) ([]Interface, error) {
 
 	switch doc.Version {
 	case 1:
-		return version1(doc.Config)
+		return parseNetworkV1(doc.Config)
 	case 2:
-		return version2(doc.Ethernets)
+		return parseNetworkV2(doc.Ethernets)
 	}
 	return nil, fmt.Errorf("network-config: version %d is not simulated by hl-lab", doc.Version)
 }
@@ -87,7 +87,7 @@ type subnet struct {
 	Gateway string `yaml:"gateway"`
 }
 
-func version1(items []item) ([]Interface, error) {
+func parseNetworkV1(items []item) ([]Interface, error) {
 	var out []Interface
 	var dns, search []string
 	var errs []error
@@ -100,7 +100,7 @@ func version1(items []item) ([]Interface, error) {
 				case "dhcp", "dhcp4":
 					n.DHCP = true
 				case "static", "static4":
-					p, err := prefix(s.Address, s.Netmask)
+					p, err := parsePrefix(s.Address, s.Netmask)
 					if err != nil {
 						errs = append(errs, err)
 						continue
@@ -135,8 +135,8 @@ func version1(items []item) ([]Interface, error) {
 	return out, errors.Join(errs...)
 }
 
-// prefix reads "10.0.0.5/24", or an address with a netmask beside it.
-func prefix(addr, mask string) (netip.Prefix, error) {
+// parsePrefix reads "10.0.0.5/24", or an address with a netmask beside it.
+func parsePrefix(addr, mask string) (netip.Prefix, error) {
 	if strings.Contains(addr, "/") {
 		return netip.ParsePrefix(addr)
 	}
@@ -179,7 +179,7 @@ type ethernet struct {
 	} `yaml:"routes"`
 }
 
-func version2(eths map[string]ethernet) ([]Interface, error) {
+func parseNetworkV2(eths map[string]ethernet) ([]Interface, error) {
 	var out []Interface
 	for name, e := range eths {
 		n := Interface{Name: name, MAC: strings.ToLower(e.Match.MAC), DHCP: e.DHCP4, Gateway: e.Gateway4, DNS: e.Nameservers.Addresses, Search: e.Nameservers.Search}

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// requestLimit bounds what one request may wait for etcd.
-const requestLimit = 15 * time.Second
+// requestTimeout bounds what one request may wait for etcd.
+const requestTimeout = 15 * time.Second
 
 // listen opens the supervisor's and API's port. Until the server is ready it
 // answers 503. Stop closes it; failed tells that it ended by itself.
@@ -40,7 +40,7 @@ func (s *server) listen(ctx context.Context) (srv *http.Server, failed <-chan er
 		ReadHeaderTimeout: 10 * time.Second,
 		ErrorLog:          log.New(io.Discard, "", 0),
 		TLSConfig: &tls.Config{
-			Certificates: []tls.Certificate{pair}, ClientCAs: pool(clientCA), ClientAuth: tls.VerifyClientCertIfGiven,
+			Certificates: []tls.Certificate{pair}, ClientCAs: certPool(clientCA), ClientAuth: tls.VerifyClientCertIfGiven,
 		},
 	}
 
@@ -64,22 +64,22 @@ func (s *server) handler() http.Handler {
 		_, _ = w.Write(s.caPEM)
 	})
 
-	mux.HandleFunc("GET /v1-k3s/server-bootstrap", s.supervised("server", s.serverBootstrap))
-	mux.HandleFunc("GET /db/info", s.supervised("server", s.memberInfo))
-	mux.HandleFunc("GET /v1-k3s/config", s.supervised("", s.agentConfig))
-	mux.HandleFunc("GET /v1-k3s/apiservers", s.supervised("", s.apiservers))
-	mux.HandleFunc("GET /v1-k3s/readyz", s.supervised("", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok") }))
-	mux.HandleFunc("GET /v1-k3s/client-kubelet.crt", s.supervised("", s.kubeletCert))
-	mux.HandleFunc("GET /v1-k3s/{ca}", s.supervised("", s.caCert))
+	mux.HandleFunc("GET /v1-k3s/server-bootstrap", s.requireToken("server", s.serverBootstrap))
+	mux.HandleFunc("GET /db/info", s.requireToken("server", s.memberInfo))
+	mux.HandleFunc("GET /v1-k3s/config", s.requireToken("", s.agentConfig))
+	mux.HandleFunc("GET /v1-k3s/apiservers", s.requireToken("", s.handleAPIServers))
+	mux.HandleFunc("GET /v1-k3s/readyz", s.requireToken("", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok") }))
+	mux.HandleFunc("GET /v1-k3s/client-kubelet.crt", s.requireToken("", s.kubeletCert))
+	mux.HandleFunc("GET /v1-k3s/{ca}", s.requireToken("", s.caCert))
 
 	for _, p := range []string{"/readyz", "/healthz", "/livez"} {
-		mux.HandleFunc("GET "+p, s.authorized(s.health))
+		mux.HandleFunc("GET "+p, s.requireClientCert(s.handleHealth))
 	}
-	mux.HandleFunc("GET /version", s.authorized(s.versionInfo))
-	s.objects(mux)
+	mux.HandleFunc("GET /version", s.requireClientCert(s.versionInfo))
+	s.registerObjectRoutes(mux)
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), requestLimit)
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
 		if s.hung.Load() {
 			<-ctx.Done()
@@ -90,8 +90,8 @@ func (s *server) handler() http.Handler {
 	})
 }
 
-// supervised lets in who knows the token: any node, or only servers.
-func (s *server) supervised(role string, fn http.HandlerFunc) http.HandlerFunc {
+// requireToken lets in who knows the token: any node, or only servers.
+func (s *server) requireToken(role string, fn http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !s.ready.Load() {
 			http.Error(w, "starting", http.StatusServiceUnavailable)
@@ -116,61 +116,61 @@ type user struct {
 
 type userKey struct{}
 
-// authorized lets in who has a certificate of the cluster's client CA.
-func (s *server) authorized(fn http.HandlerFunc) http.HandlerFunc {
+// requireClientCert lets in who has a certificate of the cluster's client CA.
+func (s *server) requireClientCert(fn http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
-			refuse(w, http.StatusUnauthorized, "Unauthorized", "Unauthorized")
+			writeAPIError(w, http.StatusUnauthorized, "Unauthorized", "Unauthorized")
 			return
 		}
 
 		c := r.TLS.PeerCertificates[0].Subject
 		u := user{name: c.CommonName, admin: slices.Contains(c.Organization, "system:masters")}
 		if !s.ready.Load() {
-			refuse(w, http.StatusServiceUnavailable, "ServiceUnavailable", "apiserver not ready")
+			writeAPIError(w, http.StatusServiceUnavailable, "ServiceUnavailable", "apiserver not ready")
 			return
 		}
 		fn(w, r.WithContext(context.WithValue(r.Context(), userKey{}, u)))
 	}
 }
 
-// permitted answers 403 unless the user is an administrator or that node.
-func permitted(w http.ResponseWriter, r *http.Request, nodeName string) bool {
+// requireAdminOrNode answers 403 unless the user is an administrator or that node.
+func requireAdminOrNode(w http.ResponseWriter, r *http.Request, nodeName string) bool {
 	u, _ := r.Context().Value(userKey{}).(user)
 	isThatNode := nodeName != "" && u.name == "system:node:"+nodeName
 	if u.admin || isThatNode {
 		return true
 	}
-	refuse(w, http.StatusForbidden, "Forbidden", fmt.Sprintf("%s %q is forbidden: User %q cannot %s resource", strings.TrimPrefix(r.URL.Path, "/"), nodeName, u.name, strings.ToLower(r.Method)))
+	writeAPIError(w, http.StatusForbidden, "Forbidden", fmt.Sprintf("%s %q is forbidden: User %q cannot %s resource", strings.TrimPrefix(r.URL.Path, "/"), nodeName, u.name, strings.ToLower(r.Method)))
 	return false
 }
 
-func refuse(w http.ResponseWriter, code int, reason, message string) {
+func writeAPIError(w http.ResponseWriter, code int, reason, message string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	_ = json.NewEncoder(w).Encode(status{"v1", "Status", "Failure", message, reason, code})
 }
 
-// failed answers an error of the store.
-func failed(w http.ResponseWriter, kind, name string, err error) {
+// writeStoreError answers an error of the store.
+func writeStoreError(w http.ResponseWriter, kind, name string, err error) {
 	var api *apiError
 	switch {
 	case errors.As(err, &api):
-		refuse(w, api.Code, api.Reason, api.Message)
+		writeAPIError(w, api.Code, api.Reason, api.Message)
 	case errors.Is(err, errMissing):
-		refuse(w, http.StatusNotFound, "NotFound", fmt.Sprintf("%s %q not found", kind, name))
+		writeAPIError(w, http.StatusNotFound, "NotFound", fmt.Sprintf("%s %q not found", kind, name))
 	case errors.Is(err, errExists):
-		refuse(w, http.StatusConflict, "AlreadyExists", fmt.Sprintf("%s %q already exists", kind, name))
+		writeAPIError(w, http.StatusConflict, "AlreadyExists", fmt.Sprintf("%s %q already exists", kind, name))
 	case errors.Is(err, errConflict):
-		refuse(w, http.StatusConflict, "Conflict", err.Error())
+		writeAPIError(w, http.StatusConflict, "Conflict", err.Error())
 	case errors.Is(err, context.DeadlineExceeded):
-		refuse(w, http.StatusInternalServerError, "", "etcdserver: request timed out")
+		writeAPIError(w, http.StatusInternalServerError, "", "etcdserver: request timed out")
 	default:
-		refuse(w, http.StatusInternalServerError, "", err.Error())
+		writeAPIError(w, http.StatusInternalServerError, "", err.Error())
 	}
 }
 
-func reply(w http.ResponseWriter, v any) {
+func replyJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(v) // a client that is gone reads nothing
 }
@@ -189,18 +189,18 @@ func (s *server) serverBootstrap(w http.ResponseWriter, _ *http.Request) {
 		}
 		data[name] = b
 	}
-	reply(w, data)
+	replyJSON(w, data)
 }
 
 func (s *server) agentConfig(w http.ResponseWriter, _ *http.Request) {
-	reply(w, map[string]any{
+	replyJSON(w, map[string]any{
 		"ClusterDomain": "cluster.local", "ClusterDNS": "10.43.0.10", "FlannelBackend": "vxlan", "ServerHTTPSPort": portAPI,
-		"HTTPSPort": portAPI, "Disables": s.cfg.list("disable"), "Critical": s.critical(),
+		"HTTPSPort": portAPI, "Disables": s.cfg.list("disable"), "Critical": s.criticalSettings(),
 	})
 }
 
-// apiservers lists the servers that agents may turn to.
-func (s *server) apiservers(w http.ResponseWriter, r *http.Request) {
+// handleAPIServers lists the servers that agents may turn to.
+func (s *server) handleAPIServers(w http.ResponseWriter, r *http.Request) {
 	nodes, _, err := s.store().nodes(r.Context())
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -218,11 +218,11 @@ func (s *server) apiservers(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 	}
-	reply(w, out)
+	replyJSON(w, out)
 }
 
 func (s *server) caCert(w http.ResponseWriter, r *http.Request) {
-	name := map[string]string{"client-ca.crt": "ClientCA", "server-ca.crt": "ServerCA"}[base(r)]
+	name := map[string]string{"client-ca.crt": "ClientCA", "server-ca.crt": "ServerCA"}[lastPathSegment(r)]
 	if name == "" {
 		http.NotFound(w, r)
 		return
@@ -266,8 +266,8 @@ func (s *server) kubeletCert(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(append(cert, key...))
 }
 
-// health reports success only when etcd answers with a quorum.
-func (s *server) health(w http.ResponseWriter, r *http.Request) {
+// handleHealth reports success only when etcd answers with a quorum.
+func (s *server) handleHealth(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 3*time.Second)
 	defer cancel()
 	if _, err := s.client.Get(ctx, "/registry/health"); err != nil {
@@ -282,7 +282,7 @@ func (s *server) versionInfo(w http.ResponseWriter, _ *http.Request) {
 	if len(v) < 2 {
 		v = append(v, "0")
 	}
-	reply(w, map[string]string{
+	replyJSON(w, map[string]string{
 		"major": v[0], "minor": v[1], "gitVersion": s.version, "gitCommit": commit, "gitTreeState": "clean", "platform": "linux/amd64", "goVersion": "go1.26", "compiler": "gc",
 	})
 }

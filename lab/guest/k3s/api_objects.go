@@ -19,13 +19,13 @@ type list[T any] struct {
 }
 
 func listOf[T any](kind string, items []T, rev int64) list[T] {
-	return list[T]{"v1", kind, map[string]string{"resourceVersion": version(rev)}, items}
+	return list[T]{"v1", kind, map[string]string{"resourceVersion": formatRevision(rev)}, items}
 }
 
-// objects registers the routes for the resources of the Kubernetes API that exist here.
-func (s *server) objects(mux *http.ServeMux) {
-	mux.HandleFunc("GET /api/v1/nodes", s.authorized(s.listNodes))
-	mux.HandleFunc("POST /api/v1/nodes", s.authorized(s.createNode))
+// registerObjectRoutes registers the routes for the resources of the Kubernetes API that exist here.
+func (s *server) registerObjectRoutes(mux *http.ServeMux) {
+	mux.HandleFunc("GET /api/v1/nodes", s.requireClientCert(s.listNodes))
+	mux.HandleFunc("POST /api/v1/nodes", s.requireClientCert(s.createNode))
 	mux.HandleFunc("GET /api/v1/nodes/{name}", s.forNode("nodes", s.getNode))
 	mux.HandleFunc("PATCH /api/v1/nodes/{name}", s.forNode("nodes", s.patchNode))
 	mux.HandleFunc("DELETE /api/v1/nodes/{name}", s.forAdmins("nodes", s.deleteNode))
@@ -37,20 +37,20 @@ func (s *server) objects(mux *http.ServeMux) {
 	mux.HandleFunc("PUT /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}", s.forNode("leases", s.renewLease))
 	mux.HandleFunc("GET /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}", s.forNode("leases.coordination.k8s.io", s.getLease))
 
-	s.discovery(mux)
-	s.volumes(mux)
-	s.deployed(mux)
+	s.registerDiscoveryRoutes(mux)
+	s.registerVolumeRoutes(mux)
+	s.registerDeployedRoutes(mux)
 	s.configMaps(mux)
 	s.workloadRoutes(mux)
 
 	empty := func(kind string) http.HandlerFunc {
-		return s.authorized(func(w http.ResponseWriter, r *http.Request) {
+		return s.requireClientCert(func(w http.ResponseWriter, r *http.Request) {
 			switch {
-			case !permitted(w, r, ""):
+			case !requireAdminOrNode(w, r, ""):
 			case asTable(r):
-				reply(w, table())
+				replyJSON(w, nodesAsTable())
 			default:
-				reply(w, listOf(kind, []any{}, 1))
+				replyJSON(w, listOf(kind, []any{}, 1))
 			}
 		})
 	}
@@ -59,7 +59,7 @@ func (s *server) objects(mux *http.ServeMux) {
 	mux.HandleFunc("GET /api/v1/namespaces/{ns}/events", empty("EventList"))
 }
 
-func (s *server) grace() time.Duration { return ms(s.o.Settings().NodeGraceMs) }
+func (s *server) nodeGracePeriod() time.Duration { return ms(s.o.Settings().NodeGraceMs) }
 
 func (s *server) listNodes(w http.ResponseWriter, r *http.Request) {
 	// The node authorizer lets a kubelet list its own Node, and only when it asks
@@ -68,7 +68,7 @@ func (s *server) listNodes(w http.ResponseWriter, r *http.Request) {
 	if !byName {
 		only = ""
 	}
-	if !permitted(w, r, only) {
+	if !requireAdminOrNode(w, r, only) {
 		return
 	}
 
@@ -80,11 +80,11 @@ func (s *server) listNodes(w http.ResponseWriter, r *http.Request) {
 	nodes, rev, err := s.selectedNodes(r, only)
 	switch {
 	case err != nil:
-		failed(w, "nodes", "", err)
+		writeStoreError(w, "nodes", "", err)
 	case asTable(r):
-		reply(w, table(nodes...))
+		replyJSON(w, nodesAsTable(nodes...))
 	default:
-		reply(w, listOf("NodeList", nodes, rev))
+		replyJSON(w, listOf("NodeList", nodes, rev))
 	}
 }
 
@@ -93,7 +93,7 @@ func (s *server) selectedNodes(r *http.Request, only string) ([]node, int64, err
 	nodes, rev, err := s.allNodes(r.Context())
 	out := []node{}
 	for _, n := range nodes {
-		if selected(n.Meta.Labels, r.URL.Query().Get("labelSelector")) && (only == "" || n.Meta.Name == only) {
+		if matchesSelector(n.Meta.Labels, r.URL.Query().Get("labelSelector")) && (only == "" || n.Meta.Name == only) {
 			out = append(out, n)
 		}
 	}
@@ -112,14 +112,14 @@ func (s *server) allNodes(ctx context.Context) ([]node, int64, error) {
 	}
 	cni := s.hasCNI(ctx)
 	for i, n := range nodes {
-		nodes[i] = withReady(n, leases[n.Meta.Name], s.judgedAt(leases), s.grace(), cni)
+		nodes[i] = withReady(n, leases[n.Meta.Name], s.leaseCheckTime(leases), s.nodeGracePeriod(), cni)
 	}
 	return nodes, rev, nil
 }
 
-// selected answers a label selector of "key", "key=value", "key!=value" and
+// matchesSelector answers a label selector of "key", "key=value", "key!=value" and
 // "!key" parts.
-func selected(labels map[string]string, selector string) bool {
+func matchesSelector(labels map[string]string, selector string) bool {
 	if selector == "" {
 		return true
 	}
@@ -155,7 +155,7 @@ func (s *server) oneNode(ctx context.Context, name string) (node, error) {
 	if err != nil {
 		return n, err
 	}
-	return withReady(n, leases[name], s.judgedAt(leases), s.grace(), s.hasCNI(ctx)), nil
+	return withReady(n, leases[name], s.leaseCheckTime(leases), s.nodeGracePeriod(), s.hasCNI(ctx)), nil
 }
 
 func (s *server) getNode(r *http.Request) (any, error) {
@@ -165,7 +165,7 @@ func (s *server) getNode(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if asTable(r) {
-		return table(n), nil
+		return nodesAsTable(n), nil
 	}
 	return n, nil
 }
@@ -173,21 +173,21 @@ func (s *server) getNode(r *http.Request) (any, error) {
 func (s *server) createNode(w http.ResponseWriter, r *http.Request) {
 	var n node
 	if err := json.NewDecoder(r.Body).Decode(&n); err != nil {
-		refuse(w, http.StatusBadRequest, "BadRequest", err.Error())
+		writeAPIError(w, http.StatusBadRequest, "BadRequest", err.Error())
 		return
 	}
-	if !permitted(w, r, n.Meta.Name) {
+	if !requireAdminOrNode(w, r, n.Meta.Name) {
 		return
 	}
 
 	n.Meta.Version = ""
 	n, err := s.store().putNode(r.Context(), n)
 	if err != nil {
-		failed(w, "nodes", n.Meta.Name, err)
+		writeStoreError(w, "nodes", n.Meta.Name, err)
 		return
 	}
 	w.WriteHeader(http.StatusCreated)
-	reply(w, n)
+	replyJSON(w, n)
 }
 
 // patchNode is a JSON merge patch.
@@ -209,7 +209,7 @@ func (s *server) patchNode(r *http.Request) (any, error) {
 			return err
 		}
 
-		merge(doc, patch)
+		applyMergePatch(doc, patch)
 		if b, err = json.Marshal(doc); err != nil {
 			return err
 		}
@@ -229,8 +229,8 @@ func (s *server) patchNode(r *http.Request) (any, error) {
 	})
 }
 
-// merge applies a JSON merge patch (RFC 7396).
-func merge(doc, patch map[string]any) {
+// applyMergePatch applies a JSON merge patch (RFC 7396).
+func applyMergePatch(doc, patch map[string]any) {
 	for k, v := range patch {
 		p, isMap := v.(map[string]any)
 		switch {
@@ -241,7 +241,7 @@ func merge(doc, patch map[string]any) {
 			if !ok {
 				d = map[string]any{}
 			}
-			merge(d, p)
+			applyMergePatch(d, p)
 			doc[k] = d
 		default:
 			doc[k] = v
@@ -285,11 +285,11 @@ func (s *server) deleteSecret(r *http.Request) (any, error) {
 
 func (s *server) renewLease(r *http.Request) (any, error) {
 	name := r.PathValue("name")
-	if err := s.store().renew(r.Context(), name, s.grace()); err != nil {
+	if err := s.store().renewLease(r.Context(), name, s.nodeGracePeriod()); err != nil {
 		return nil, err
 	}
 	if name == s.name {
-		s.outage.note(time.Now(), s.lateBeat())
+		s.outage.recordHeartbeat(time.Now(), s.lateBeat())
 	}
 	return map[string]string{"kind": "Lease"}, nil
 }

@@ -60,7 +60,7 @@ func (s *server) workloadRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("POST /api/v1/namespaces/{ns}/pods/{name}/eviction", s.forAdmins("pods", s.evictPod))
 	mux.HandleFunc("PATCH /api/v1/namespaces/{ns}/pods/{name}", s.forAdmins("pods", s.labelPod))
 	mux.HandleFunc("PATCH /apis/apps/v1/namespaces/{ns}/deployments/{name}", s.forAdmins("deployments", s.patchDeployment))
-	mux.HandleFunc("GET /lab/nodes/{name}/pods", s.authorized(s.podsOfNode))
+	mux.HandleFunc("GET /lab/nodes/{name}/pods", s.requireClientCert(s.podsOfNode))
 	mux.HandleFunc("GET /lab/pod-lists", s.forAdmins("pods", s.getPodLists))
 }
 
@@ -90,13 +90,13 @@ type apiHandler func(*http.Request) (any, error)
 
 // answerWith sends the result of fn to an administrator, or to the kubelet of permittedNode.
 func (s *server) answerWith(resource string, permittedNode func(*http.Request) string, fn apiHandler) http.HandlerFunc {
-	return s.authorized(func(w http.ResponseWriter, r *http.Request) {
-		if !permitted(w, r, permittedNode(r)) {
+	return s.requireClientCert(func(w http.ResponseWriter, r *http.Request) {
+		if !requireAdminOrNode(w, r, permittedNode(r)) {
 			return
 		}
 		answer, err := fn(r)
 		if err != nil {
-			failed(w, resource, r.PathValue("name"), err)
+			writeStoreError(w, resource, r.PathValue("name"), err)
 			return
 		}
 
@@ -104,7 +104,7 @@ func (s *server) answerWith(resource string, permittedNode func(*http.Request) s
 			w.Header().Set("Content-Type", "application/json")
 			w.WriteHeader(http.StatusCreated)
 		}
-		reply(w, answer)
+		replyJSON(w, answer)
 	})
 }
 
@@ -117,7 +117,9 @@ func selectedNode(r *http.Request) string {
 }
 
 func requestKey(r *http.Request) string { return r.PathValue("ns") + "/" + r.PathValue("name") }
-func badRequest(message string) error   { return failure(http.StatusBadRequest, "BadRequest", message) }
+func badRequest(message string) error {
+	return apiFailure(http.StatusBadRequest, "BadRequest", message)
+}
 
 func (a workloadAPI[T]) list(r *http.Request) (any, error) {
 	query := r.URL.Query()
@@ -131,7 +133,7 @@ func (a workloadAPI[T]) list(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	objects := filter(a.all(w), func(o T) bool { return requested(r, o) })
+	objects := filter(a.all(w), func(o T) bool { return matchesListRequest(r, o) })
 	slices.SortFunc(objects, func(x, y T) int { return cmp.Compare(x.metadata().key(), y.metadata().key()) })
 
 	if pods, ok := any(objects).([]*pod); ok && asTable(r) {
@@ -154,8 +156,8 @@ func (a workloadAPI[T]) list(r *http.Request) (any, error) {
 // continueToken names the last object of a page. Tokens sort as the keys do.
 func continueToken(o apiObject) string { return hex.EncodeToString([]byte(o.metadata().key())) }
 
-// requested reports whether an object passes the namespace, the selectors and the token of a request for a list.
-func requested(r *http.Request, o apiObject) bool {
+// matchesListRequest reports whether an object passes the namespace, the selectors and the token of a request for a list.
+func matchesListRequest(r *http.Request, o apiObject) bool {
 	m := o.metadata()
 	if ns := r.PathValue("ns"); ns != "" && ns != m.Namespace {
 		return false
@@ -166,7 +168,7 @@ func requested(r *http.Request, o apiObject) bool {
 		fields["status.phase"] = p.Status.Phase
 	}
 	query := r.URL.Query()
-	return selected(m.Labels, query.Get("labelSelector")) && selected(fields, query.Get("fieldSelector")) && continueToken(o) > query.Get("continue")
+	return matchesSelector(m.Labels, query.Get("labelSelector")) && matchesSelector(fields, query.Get("fieldSelector")) && continueToken(o) > query.Get("continue")
 }
 
 func (a workloadAPI[T]) get(r *http.Request) (any, error) {
@@ -186,7 +188,7 @@ func (a workloadAPI[T]) create(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	sent, err := decode[named](body)
+	sent, err := decode[namedObject](body)
 	if err != nil {
 		return nil, badRequest(err.Error())
 	}

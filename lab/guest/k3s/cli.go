@@ -18,10 +18,10 @@ const SecondProcess = "another k3s process is running"
 // k3s, and kubectl when it is called by that name.
 func Install(o *system.OS) {
 	var running sync.Mutex
-	o.Shell.AddProgram("hl-lab-k3s", func(ctx context.Context, c *shell.Call) int { return command(ctx, c, o, &running) })
+	o.Shell.AddProgram("hl-lab-k3s", func(ctx context.Context, c *shell.Call) int { return runCommand(ctx, c, o, &running) })
 }
 
-func command(ctx context.Context, c *shell.Call, o *system.OS, running *sync.Mutex) int {
+func runCommand(ctx context.Context, c *shell.Call, o *system.OS, running *sync.Mutex) int {
 	args := c.Argv[1:]
 	switch c.Name() {
 	case "kubectl":
@@ -43,11 +43,11 @@ func command(ctx context.Context, c *shell.Call, o *system.OS, running *sync.Mut
 		return 0
 	case "server", "agent":
 		if !running.TryLock() {
-			return usage(c, "%s: listen tcp 127.0.0.1:6444: bind: address already in use", SecondProcess)
+			return printUsageError(c, "%s: listen tcp 127.0.0.1:6444: bind: address already in use", SecondProcess)
 		}
 		defer running.Unlock()
 		defer o.ShowProcess(ctx, "k3s-"+args[0])()
-		return daemon(ctx, c, o, args[0], args[1:])
+		return runDaemon(ctx, c, o, args[0], args[1:])
 	case "kubectl":
 		return kubectl(ctx, c, o, args[1:])
 	case "crictl":
@@ -60,13 +60,13 @@ func command(ctx context.Context, c *shell.Call, o *system.OS, running *sync.Mut
 	return c.Refuse("command " + strings.Join(args, " "))
 }
 
-// daemon runs a server or an agent; its end is fatal, as systemd sees it.
-func daemon(ctx context.Context, c *shell.Call, o *system.OS, role string, args []string) int {
+// runDaemon runs a server or an agent; its end is fatal, as systemd sees it.
+func runDaemon(ctx context.Context, c *shell.Call, o *system.OS, role string, args []string) int {
 	p, err := newProcess(c, o, role, args)
 	switch {
 	case err != nil:
-	case p.cfg.on("cluster-reset"):
-		if err := p.reset(ctx); err != nil {
+	case p.cfg.isEnabled("cluster-reset"):
+		if err := p.clusterReset(ctx); err != nil {
 			p.logf("error", "Shutdown request received: %v", err)
 		}
 		return 0 // also after an error, as in k3s
@@ -85,16 +85,16 @@ func daemon(ctx context.Context, c *shell.Call, o *system.OS, role string, args 
 	return 1
 }
 
-// local makes the surroundings of a command that reads this server's files.
-func local(c *shell.Call, o *system.OS) *process {
+// localProcess makes the surroundings of a command that reads this server's files.
+func localProcess(c *shell.Call, o *system.OS) *process {
 	return &process{o: o, v: c.FS(), out: c.Stderr, version: c.Rest, name: strings.ToLower(o.Hostname()), addr: o.Address()}
 }
 
-func usage(c *shell.Call, format string, a ...any) int {
+func printUsageError(c *shell.Call, format string, a ...any) int {
 	fmt.Fprintf(c.Stderr, format+"\n", a...)
 	return 1
 }
 
 const snapshotDir = dataDir + "/server/db/snapshots"
 
-func clean(dir, name string) string { return path.Join(dir, path.Base(name)) }
+func joinBaseName(dir, name string) string { return path.Join(dir, path.Base(name)) }

@@ -61,7 +61,7 @@ func (c config) get(name string) string {
 	return ""
 }
 
-func (c config) on(name string) bool {
+func (c config) isEnabled(name string) bool {
 	b, err := strconv.ParseBool(c.get(name))
 	return err == nil && b
 }

@@ -11,8 +11,8 @@ import (
 // configMaps lets ConfigMaps be created and listed. They are stored with those of manifests (deployed.go).
 func (s *server) configMaps(mux *http.ServeMux) {
 	mux.HandleFunc("GET /api/v1/namespaces/{ns}/configmaps", s.forAdmins("configmaps", s.listConfigMaps))
-	mux.HandleFunc("POST /api/v1/namespaces/{ns}/configmaps", s.authorized(s.createConfigMap))
-	mux.HandleFunc("GET /api/v1/namespaces/kube-system/configmaps/local-path-config", s.authorized(s.localPathConfig))
+	mux.HandleFunc("POST /api/v1/namespaces/{ns}/configmaps", s.requireClientCert(s.createConfigMap))
+	mux.HandleFunc("GET /api/v1/namespaces/kube-system/configmaps/local-path-config", s.requireClientCert(s.localPathConfig))
 }
 
 func (s *server) listConfigMaps(r *http.Request) (any, error) {
@@ -25,12 +25,12 @@ func (s *server) listDeployed(r *http.Request, kind, prefix string) (any, error)
 }
 
 func (s *server) createConfigMap(w http.ResponseWriter, r *http.Request) {
-	if !permitted(w, r, "") {
+	if !requireAdminOrNode(w, r, "") {
 		return
 	}
 	var sent namespaceObject
 	if err := json.NewDecoder(r.Body).Decode(&sent); err != nil || sent.Meta.Name == "" {
-		refuse(w, http.StatusBadRequest, "BadRequest", "a ConfigMap has a name")
+		writeAPIError(w, http.StatusBadRequest, "BadRequest", "a ConfigMap has a name")
 		return
 	}
 
@@ -44,12 +44,12 @@ func (s *server) createConfigMap(w http.ResponseWriter, r *http.Request) {
 		return nil
 	})
 	if err != nil {
-		failed(w, "configmaps", sent.Meta.Name, err)
+		writeStoreError(w, "configmaps", sent.Meta.Name, err)
 		return
 	}
 
 	w.WriteHeader(http.StatusCreated)
-	reply(w, sent)
+	replyJSON(w, sent)
 }
 
 // createConfigMap is "create configmap NAME".
@@ -61,16 +61,18 @@ func (k *kube) createConfigMap(ctx context.Context, name string) error {
 	return err
 }
 
-func (s *server) disabled(addon string) bool { return slices.Contains(s.cfg.list("disable"), addon) }
+func (s *server) isAddonDisabled(addon string) bool {
+	return slices.Contains(s.cfg.list("disable"), addon)
+}
 
 func (s *server) localPathConfig(w http.ResponseWriter, r *http.Request) {
 	const helper = "apiVersion: v1\nkind: Pod\nspec:\n  containers:\n  - name: helper-pod\n    image: \"rancher/mirrored-library-busybox:1.37.0\"\n"
 	switch {
-	case !permitted(w, r, ""):
-	case s.disabled("local-storage"):
-		failed(w, "configmaps", "local-path-config", errMissing)
+	case !requireAdminOrNode(w, r, ""):
+	case s.isAddonDisabled("local-storage"):
+		writeStoreError(w, "configmaps", "local-path-config", errMissing)
 	default:
-		reply(w, map[string]any{
+		replyJSON(w, map[string]any{
 			"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta{Name: "local-path-config", Namespace: "kube-system"},
 			"data": map[string]string{"helperPod.yaml": helper},
 		})

@@ -60,11 +60,11 @@ func (s *server) podsOfNode(w http.ResponseWriter, r *http.Request) {
 
 	wanted := nodeTasks{Revision: stored.modified}
 	for _, p := range stored.Pods {
-		if p.Spec.Node == r.PathValue("name") && !p.finished() && !p.terminating() {
+		if p.Spec.Node == r.PathValue("name") && !p.isFinished() && !p.isTerminating() {
 			wanted.Tasks = append(wanted.Tasks, taskOf(p))
 		}
 	}
-	reply(w, wanted)
+	replyJSON(w, wanted)
 }
 
 // syncContainers starts and ends containers as the API says. After a failure, the next call tries again.

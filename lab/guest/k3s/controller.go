@@ -16,11 +16,11 @@ import (
 // controllerTick is how often the leader checks what is to be deleted.
 const controllerTick = 300 * time.Millisecond
 
-// control runs k3s's managed-etcd-controller and node controller, on the server that
+// runControllers runs k3s's managed-etcd-controller and node controller, on the server that
 // holds the lease kube-system/k3s: a deleted Node loses its etcd member (by name and
 // address), its password, then itself. When that server is stopped, the next one waits
 // until the lease is over: up to 46 s in life, the grace period of an unreachable node here.
-func (p *process) control(ctx context.Context, c *clientv3.Client) {
+func (p *process) runControllers(ctx context.Context, c *clientv3.Client) {
 	s := &store{c: c}
 	for sleep.For(ctx, controllerTick) {
 		rctx, cancel := context.WithTimeout(ctx, 10*time.Second)
@@ -45,7 +45,7 @@ func (p *process) reconcile(ctx context.Context, s *store) error {
 	for _, n := range nodes {
 		switch {
 		case n.Meta.Deleted != nil:
-			err = p.finish(ctx, s, n)
+			err = p.finishDeletion(ctx, s, n)
 		case n.Meta.Annotations[annoEtcdRemove] == "true" && n.Meta.Annotations[annoEtcdName] != "":
 			err = p.removeOnly(ctx, s, n)
 		}
@@ -56,8 +56,8 @@ func (p *process) reconcile(ctx context.Context, s *store) error {
 	return nil
 }
 
-// finish carries out a deletion, one finalizer at a time.
-func (p *process) finish(ctx context.Context, s *store, n node) error {
+// finishDeletion carries out a deletion, one finalizer at a time.
+func (p *process) finishDeletion(ctx context.Context, s *store, n node) error {
 	drop := func(f string) error {
 		_, err := s.changeNode(ctx, n.Meta.Name, func(n *node) error {
 			n.Meta.Finalizers = slices.DeleteFunc(n.Meta.Finalizers, func(x string) bool { return x == f })

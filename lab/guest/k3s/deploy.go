@@ -51,7 +51,7 @@ func (d *deployer) run(ctx context.Context) {
 			}
 
 			addon, _, _ := strings.Cut(f.Name(), ".")
-			if err := d.store().deploy(ctx, addon, parseObjects(text)); err != nil {
+			if err := d.store().deployManifest(ctx, addon, parseObjects(text)); err != nil {
 				d.logf("error", "failed to process %s: %v", f.Name(), err)
 				continue
 			}
@@ -73,8 +73,8 @@ func parseObjects(manifest []byte) []object {
 	}
 }
 
-// families refuses addresses that do not fit to those of the pods.
-func (c config) families() error {
+// checkAddressFamilies refuses addresses that do not fit to those of the pods.
+func (c config) checkAddressFamilies() error {
 	has := func(list []string) (v4, v6 bool) {
 		for _, text := range list {
 			if strings.Contains(text, ":") {
@@ -107,7 +107,7 @@ func (c config) families() error {
 
 // kernelFlags are what the kubelet wants to find with protect-kernel-defaults.
 func (p *process) kernelFlags() error {
-	if !p.cfg.on("protect-kernel-defaults") && !slices.Contains(p.cfg.list("kubelet-arg"), "protect-kernel-defaults=true") {
+	if !p.cfg.isEnabled("protect-kernel-defaults") && !slices.Contains(p.cfg.list("kubelet-arg"), "protect-kernel-defaults=true") {
 		return nil
 	}
 

@@ -88,10 +88,10 @@ func (s *store) changeDeployed(ctx context.Context, key string, change func(*nam
 	}
 }
 
-// deploy does what k3s does with one manifest. It takes over the objects that exist, from whichever manifest, and
+// deployManifest does what k3s does with one manifest. It takes over the objects that exist, from whichever manifest, and
 // keeps the labels that others gave them. It deletes those that came from this one and have left it, unless they
 // have labelPrune.
-func (s *store) deploy(ctx context.Context, addon string, objects []object) error {
+func (s *store) deployManifest(ctx context.Context, addon string, objects []object) error {
 	var wanted []string
 	for _, o := range objects {
 		resource := deployedKinds[o.Kind]
@@ -157,8 +157,8 @@ func (s *store) dropDeployed(ctx context.Context, key string, o namespaceObject)
 	return err
 }
 
-// deployed lets those objects be read, and their labels be changed.
-func (s *server) deployed(mux *http.ServeMux) {
+// registerDeployedRoutes lets those objects be read, and their labels be changed.
+func (s *server) registerDeployedRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /apis/apps/v1/daemonsets", s.forAdmins("daemonsets", func(r *http.Request) (any, error) {
 		return s.listDeployed(r, "DaemonSet", "/registry/daemonsets/")
 	}))

@@ -112,13 +112,13 @@ func (w *workloads) claimPods(d *deployment) {
 	}
 }
 
-// replicate creates the pods that a Deployment lacks, and deletes those beyond its replicas.
-func (w *workloads) replicate(d *deployment, now time.Time) {
+// syncReplicas creates the pods that a Deployment lacks, and deletes those beyond its replicas.
+func (w *workloads) syncReplicas(d *deployment, now time.Time) {
 	crashes := d.Meta.Annotations[annoCrash] == "true"
 	w.claimPods(d)
 	pods := w.podsOf(d.Meta)
-	notReady := filter(pods, func(p *pod) bool { return !p.ready() })
-	for i, p := range append(filter(pods, (*pod).ready), notReady...) {
+	notReady := filter(pods, func(p *pod) bool { return !p.isReady() })
+	for i, p := range append(filter(pods, (*pod).isReady), notReady...) {
 		switch {
 		case i >= d.replicas():
 			p.terminate(now)
@@ -138,8 +138,8 @@ func (w *workloads) replicate(d *deployment, now time.Time) {
 	}
 }
 
-// count sets the Deployment's status and annoLowestReady from its pods. Released pods count while a Service selects them.
-func (d *deployment) count(pods, released []*pod) {
+// updateStatus sets the Deployment's status and annoLowestReady from its pods. Released pods count while a Service selects them.
+func (d *deployment) updateStatus(pods, released []*pod) {
 	d.Status.Generation = d.Meta.Generation
 	d.Status.Replicas = len(pods)
 	d.Status.Ready = countHealthy(pods)

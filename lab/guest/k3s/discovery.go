@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// discovery answers what the real kubectl asks before it asks for an object.
-func (s *server) discovery(mux *http.ServeMux) {
+// registerDiscoveryRoutes answers what the real kubectl asks before it asks for an object.
+func (s *server) registerDiscoveryRoutes(mux *http.ServeMux) {
 	answer := func(path string, v any) {
-		mux.HandleFunc("GET "+path, s.authorized(func(w http.ResponseWriter, _ *http.Request) { reply(w, v) }))
+		mux.HandleFunc("GET "+path, s.requireClientCert(func(w http.ResponseWriter, _ *http.Request) { replyJSON(w, v) }))
 	}
 	answer("/api", map[string]any{"kind": "APIVersions", "versions": []string{"v1"}})
 	answer("/apis", map[string]any{"kind": "APIGroupList", "apiVersion": "v1", "groups": []any{}})
@@ -34,11 +34,11 @@ func (s *server) discovery(mux *http.ServeMux) {
 // asTable says whether kubectl wants an answer as the table that it prints.
 func asTable(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "as=Table") }
 
-// table is what kubectl get nodes prints. Without Nodes, it is that of any empty list.
-func table(nodes ...node) map[string]any {
+// nodesAsTable is what kubectl get nodes prints. Without Nodes, it is that of any empty list.
+func nodesAsTable(nodes ...node) map[string]any {
 	rows := []any{}
 	for _, n := range nodes {
-		rows = append(rows, tableRow(n.Meta, n.Meta.Name, nodeState(n), roles(n), age(time.Since(n.Meta.Created)), n.Status.Info.KubeletVersion))
+		rows = append(rows, tableRow(n.Meta, n.Meta.Name, nodeState(n), rolesColumn(n), ageText(time.Since(n.Meta.Created)), n.Status.Info.KubeletVersion))
 	}
 	return tableOf([]string{"Name", "Status", "Roles", "Age", "Version"}, rows)
 }
@@ -58,7 +58,7 @@ func tableOf(headers []string, rows []any) map[string]any {
 // nodeState is a Node's status in a word.
 func nodeState(n node) string {
 	state := "NotReady"
-	if n.ready() {
+	if n.isReady() {
 		state = "Ready"
 	}
 	if n.Spec.Unschedulable {
@@ -72,15 +72,15 @@ var podColumns = []string{"NAME", "READY", "STATUS", "AGE", "NODE"}
 // podCells is a pod's row under podColumns.
 func podCells(p *pod) []string {
 	ready := "0/1"
-	if p.ready() {
+	if p.isReady() {
 		ready = "1/1"
 	}
 	state := p.Status.Phase
 	switch {
-	case p.terminating():
+	case p.isTerminating():
 		state = "Terminating"
 	case state == phaseRunning && p.Lab.Crashes:
 		state = reasonCrash
 	}
-	return []string{p.Meta.Name, ready, state, age(time.Since(p.Meta.Created)), cmp.Or(p.Spec.Node, "<none>")}
+	return []string{p.Meta.Name, ready, state, ageText(time.Since(p.Meta.Created)), cmp.Or(p.Spec.Node, "<none>")}
 }

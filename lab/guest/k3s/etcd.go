@@ -53,9 +53,9 @@ func clientURL(addr string) string { return fmt.Sprintf("https://%s:%d", addr, p
 func (p *process) etcdCerts() error {
 	names := []string{"localhost", "127.0.0.1", p.addr, p.name}
 	return errors.Join(
-		leaf(p.v, "ETCDServerCA", etcdTLS+"/server-client", "etcd-server", nil, names),
-		leaf(p.v, "ETCDServerCA", etcdTLS+"/client", "etcd-client", nil, nil),
-		leaf(p.v, "ETCDPeerCA", etcdTLS+"/peer-server-client", "etcd-peer", nil, names),
+		ensureLeafCert(p.v, "ETCDServerCA", etcdTLS+"/server-client", "etcd-server", nil, names),
+		ensureLeafCert(p.v, "ETCDServerCA", etcdTLS+"/client", "etcd-client", nil, nil),
+		ensureLeafCert(p.v, "ETCDPeerCA", etcdTLS+"/peer-server-client", "etcd-peer", nil, names),
 	)
 }
 
@@ -78,7 +78,7 @@ func etcdTLSConfig(v *tree.View) (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &tls.Config{RootCAs: pool(ca), Certificates: []tls.Certificate{pair}}, nil
+	return &tls.Config{RootCAs: certPool(ca), Certificates: []tls.Certificate{pair}}, nil
 }
 
 func etcdClient(v *tree.View, endpoints ...string) (*clientv3.Client, error) {
@@ -105,7 +105,7 @@ func (p *process) memberName() (string, error) {
 // startEtcd starts this server's etcd member and waits until it serves. Initial is
 // the member list of a cluster to join, "" for a new cluster or one that this
 // member knows already.
-func (p *process) startEtcd(ctx context.Context, name, initial string) (*member, error) {
+func (p *process) startEtcd(ctx context.Context, name, initial string) (*etcdMember, error) {
 	smallLogs()
 	if text, err := p.v.ReadFile(lostLogFile); err == nil {
 		return nil, errors.New("panic: " + string(text))
@@ -184,12 +184,12 @@ func (p *process) startEtcd(ctx context.Context, name, initial string) (*member,
 	if err != nil {
 		return nil, err
 	}
-	stop, err := p.lead(ctx)
+	stop, err := p.proxyClientPort(ctx)
 	if err != nil {
 		etcd.Close()
 		return nil, err
 	}
-	e := &member{Etcd: etcd, stop: stop}
+	e := &etcdMember{Etcd: etcd, stop: stop}
 
 	p.info("Managed etcd cluster member %s starting", name)
 	select {
@@ -198,15 +198,15 @@ func (p *process) startEtcd(ctx context.Context, name, initial string) (*member,
 		p.o.LogWait("etcd start and election", start)
 		return e, nil
 	case text := <-lost:
-		return nil, p.abandon(e, text)
+		return nil, p.abandonEtcd(e, text)
 	case err := <-e.Err():
-		if e.removed() {
-			p.removed()
+		if e.wasRemoved() {
+			p.markRemoved()
 		}
 		e.Close()
 		return nil, err
 	case <-e.Server.StopNotify():
-		p.removed()
+		p.markRemoved()
 		e.Close()
 		return nil, errors.New("etcdserver: server stopped")
 	case <-ctx.Done():
@@ -223,9 +223,9 @@ func urls(s string) []url.URL {
 	return []url.URL{*u}
 }
 
-// removed notes that the cluster has put this member out: at the next start the
+// markRemoved notes that the cluster has put this member out: at the next start the
 // data is set aside and the server joins as a new member.
-func (p *process) removed() {
+func (p *process) markRemoved() {
 	if err := p.v.Put(tombstone, nil, 0o600); err != nil {
 		p.logf("error", "tombstone: %v", err)
 	}
@@ -244,9 +244,9 @@ func (p *process) setDataAside() error {
 
 var errDuplicate = errors.New("duplicate node name found, please use a unique name for this node")
 
-// join adds this server to the cluster as a learner and gives the member list
+// joinAsLearner adds this server to the cluster as a learner and gives the member list
 // to start with. It waits while another member is joining.
-func (p *process) join(ctx context.Context, endpoints []string, name string) (string, error) {
+func (p *process) joinAsLearner(ctx context.Context, endpoints []string, name string) (string, error) {
 	c, err := etcdClient(p.v, endpoints...)
 	if err != nil {
 		return "", err
@@ -334,7 +334,7 @@ func (p *process) manageLearners(ctx context.Context, e *embed.Etcd, c *clientv3
 	tick := ms(p.o.Settings().LearnerTickMs)
 	stall := ms(p.o.Settings().LearnerStallMs)
 	for sleep.For(ctx, tick) {
-		if !leads(e) {
+		if !isLeader(e) {
 			clear(seen)
 			continue
 		}
@@ -346,7 +346,7 @@ func (p *process) manageLearners(ctx context.Context, e *embed.Etcd, c *clientv3
 	}
 }
 
-func leads(e *embed.Etcd) bool { return e.Server.Leader() == e.Server.MemberID() }
+func isLeader(e *embed.Etcd) bool { return e.Server.Leader() == e.Server.MemberID() }
 
 func (p *process) promote(ctx context.Context, c *clientv3.Client, seen map[uint64]progress, stall time.Duration) error {
 	list, err := c.MemberList(ctx)
@@ -361,7 +361,7 @@ func (p *process) promote(ctx context.Context, c *clientv3.Client, seen map[uint
 		}
 
 		was, known := seen[m.ID]
-		applied := p.applied(ctx, m)
+		applied := p.appliedIndex(ctx, m)
 		if !known || applied > was.applied {
 			was = progress{applied: applied, at: time.Now()}
 			seen[m.ID] = was
@@ -388,8 +388,8 @@ func (p *process) promote(ctx context.Context, c *clientv3.Client, seen map[uint
 	return nil
 }
 
-// applied asks a learner how far it has come; 0 when it does not answer.
-func (p *process) applied(ctx context.Context, m *etcdserverpb.Member) uint64 {
+// appliedIndex asks a learner how far it has come; 0 when it does not answer.
+func (p *process) appliedIndex(ctx context.Context, m *etcdserverpb.Member) uint64 {
 	if len(m.ClientURLs) == 0 {
 		return 0
 	}

@@ -27,7 +27,7 @@ func (w *workloads) evict(e eviction, now time.Time) error {
 		return err
 	}
 	if uid := e.Options.Preconditions.UID; uid != "" && uid != p.Meta.UID {
-		return failure(http.StatusConflict, "Conflict", fmt.Sprintf("Operation cannot be fulfilled on Pod %q: the UID in the precondition (%s) does not match "+
+		return apiFailure(http.StatusConflict, "Conflict", fmt.Sprintf("Operation cannot be fulfilled on Pod %q: the UID in the precondition (%s) does not match "+
 			"the UID in record (%s). The object might have been deleted and then recreated", p.Meta.Name, uid, p.Meta.UID))
 	}
 
@@ -47,17 +47,17 @@ func (w *workloads) evict(e eviction, now time.Time) error {
 // checkBudgets returns the API's refusal to evict a pod, or nil.
 func (w *workloads) checkBudgets(p *pod) error {
 	budgets := filter(w.Budgets, func(b *budget) bool { return b.covers(p) })
-	if len(budgets) == 0 || p.Status.Phase != phaseRunning || p.terminating() {
+	if len(budgets) == 0 || p.Status.Phase != phaseRunning || p.isTerminating() {
 		return nil
 	}
 	if len(budgets) > 1 {
-		return failure(http.StatusInternalServerError, "", "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.")
+		return apiFailure(http.StatusInternalServerError, "", "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.")
 	}
 	b := budgets[0]
 	met := b.Status.Desired > 0 && b.Status.Healthy >= b.Status.Desired
-	bypasses := !p.ready() && (met || b.Spec.UnhealthyPolicy == "AlwaysAllow")
+	bypasses := !p.isReady() && (met || b.Spec.UnhealthyPolicy == "AlwaysAllow")
 	if bypasses || b.Status.Allowed > 0 {
 		return nil
 	}
-	return failure(http.StatusTooManyRequests, "TooManyRequests", "Cannot evict pod as it would violate the pod's disruption budget.")
+	return apiFailure(http.StatusTooManyRequests, "TooManyRequests", "Cannot evict pod as it would violate the pod's disruption budget.")
 }

@@ -59,8 +59,8 @@ func (e *apiError) Error() string {
 	return fmt.Sprintf("Error from server (%s): %s", e.Reason, e.Message)
 }
 
-// failure is an answer of the API other than success.
-func failure(code int, reason, message string) error {
+// apiFailure is an answer of the API other than success.
+func apiFailure(code int, reason, message string) error {
 	return &apiError{status: status{Code: code, Reason: reason, Message: message}}
 }
 
@@ -148,7 +148,7 @@ func kubectl(ctx context.Context, c *shell.Call, o *system.OS, args []string) in
 			words = append(words, a)
 		}
 		if err != nil {
-			return usage(c, "error: %v", err)
+			return printUsageError(c, "error: %v", err)
 		}
 	}
 
@@ -160,8 +160,8 @@ func kubectl(ctx context.Context, c *shell.Call, o *system.OS, args []string) in
 		return 0
 	}
 
-	if err := k.open(config); err != nil {
-		return usage(c, "%v", err)
+	if err := k.loadKubeconfig(config); err != nil {
+		return printUsageError(c, "%v", err)
 	}
 	err := k.run(ctx, words)
 	var ae *apiError
@@ -175,9 +175,9 @@ func kubectl(ctx context.Context, c *shell.Call, o *system.OS, args []string) in
 	case ctx.Err() != nil:
 		return shell.Signal(ctx)
 	case errors.As(err, &ae):
-		return usage(c, "%v", ae)
+		return printUsageError(c, "%v", ae)
 	}
-	return usage(c, "error: %v", err)
+	return printUsageError(c, "error: %v", err)
 }
 
 func kubeDuration(s string) (time.Duration, error) {
@@ -190,8 +190,8 @@ func kubeDuration(s string) (time.Duration, error) {
 	return time.ParseDuration(s)
 }
 
-// open reads the kubeconfig.
-func (k *kube) open(file string) error {
+// loadKubeconfig reads the kubeconfig.
+func (k *kube) loadKubeconfig(file string) error {
 	b, err := k.c.FS().ReadFile(k.c.Abs(file))
 	if err != nil {
 		if strings.Contains(err.Error(), "permission denied") {
@@ -224,9 +224,9 @@ func (k *kube) open(file string) error {
 
 	cluster := doc.Clusters[0].Cluster
 	who := doc.Users[0].User
-	ca, err1 := k.inline(cluster.CA, cluster.CAFile)
-	cert, err2 := k.inline(who.Cert, who.CertFile)
-	key, err3 := k.inline(who.Key, who.KeyFile)
+	ca, err1 := k.inlineOrFile(cluster.CA, cluster.CAFile)
+	cert, err2 := k.inlineOrFile(who.Cert, who.CertFile)
+	key, err3 := k.inlineOrFile(who.Key, who.KeyFile)
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return fmt.Errorf("error: %w", err)
 	}
@@ -240,12 +240,12 @@ func (k *kube) open(file string) error {
 	if k.request > 0 {
 		limit = k.request
 	}
-	k.http = k.o.HTTP(&tls.Config{RootCAs: pool(ca), Certificates: []tls.Certificate{pair}}, limit)
+	k.http = k.o.HTTP(&tls.Config{RootCAs: certPool(ca), Certificates: []tls.Certificate{pair}}, limit)
 	return nil
 }
 
-// inline is what a kubeconfig holds itself or names by file.
-func (k *kube) inline(data, file string) ([]byte, error) {
+// inlineOrFile is what a kubeconfig holds itself or names by file.
+func (k *kube) inlineOrFile(data, file string) ([]byte, error) {
 	if data == "" && file != "" {
 		return k.c.FS().ReadFile(k.c.Abs(file))
 	}
@@ -302,7 +302,7 @@ func (k *kube) run(ctx context.Context, w []string) error {
 	case "get":
 		return k.get(ctx, w[1:])
 	case "create":
-		if res, names := kind(w[1:]); res == "configmaps" && len(names) == 1 {
+		if res, names := parseResource(w[1:]); res == "configmaps" && len(names) == 1 {
 			return k.createConfigMap(ctx, names[0])
 		}
 		return k.create(ctx, w[1:])
@@ -362,8 +362,8 @@ var resourceNames = []string{
 	"customresourcedefinitions crd",
 }
 
-// kind gives a resource's canonical name, and the object's name of "node/x".
-func kind(w []string) (string, []string) {
+// parseResource gives a resource's canonical name, and the object's name of "node/x".
+func parseResource(w []string) (string, []string) {
 	if len(w) == 0 {
 		return "", nil
 	}
@@ -421,10 +421,10 @@ func (k *kube) get(ctx context.Context, w []string) error {
 		return err
 	}
 	if len(w) == 1 && strings.Contains(w[0], ",") {
-		return k.several(ctx, w[0])
+		return k.getSeveralKinds(ctx, w[0])
 	}
 
-	res, names := kind(w)
+	res, names := parseResource(w)
 	if res == "" {
 		return unknownKind(w)
 	}
@@ -475,7 +475,7 @@ func unknownKind(w []string) error {
 
 // awaitReady is "kubectl wait --for=condition=Ready node/NAME".
 func (k *kube) awaitReady(ctx context.Context, w []string) error {
-	res, names := kind(w)
+	res, names := parseResource(w)
 	if res != "nodes" || len(names) != 1 || k.until != "condition=Ready" {
 		return errUnsupported
 	}
@@ -488,7 +488,7 @@ func (k *kube) awaitReady(ctx context.Context, w []string) error {
 			return err
 		}
 
-		if n.ready() {
+		if n.isReady() {
 			k.c.Printf("node/%s condition met\n", names[0])
 			return nil
 		}
@@ -499,7 +499,7 @@ func (k *kube) awaitReady(ctx context.Context, w []string) error {
 }
 
 func (k *kube) delete(ctx context.Context, w []string) error {
-	res, names := kind(w)
+	res, names := parseResource(w)
 	if res == "pods" && len(names) == 0 && k.selector != "" {
 		return k.deletePods(ctx)
 	}
@@ -542,7 +542,7 @@ func (k *kube) delete(ctx context.Context, w []string) error {
 }
 
 func (k *kube) label(ctx context.Context, verb string, w []string) error {
-	res, rest := kind(w)
+	res, rest := parseResource(w)
 	supported := res == "nodes" || (res == "deployments" && verb == "annotate")
 	if !supported || len(rest) < 2 {
 		return errUnsupported
@@ -566,7 +566,7 @@ func (k *kube) label(ctx context.Context, verb string, w []string) error {
 		field = "annotations"
 	}
 
-	n, err := fetchObject[named](ctx, k, path)
+	n, err := fetchObject[namedObject](ctx, k, path)
 	if err != nil {
 		return err
 	}

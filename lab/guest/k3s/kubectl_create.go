@@ -53,7 +53,7 @@ func (k *kube) createObject(ctx context.Context, doc map[string]any) error {
 	}
 
 	singular := strings.ToLower(o.Kind)
-	resource, _ := kind([]string{singular})
+	resource, _ := parseResource([]string{singular})
 	if _, err := k.call(ctx, http.MethodPost, pathIn(cmp.Or(o.Meta.Namespace, k.namespace), resource), doc); err != nil {
 		return err
 	}

@@ -107,7 +107,7 @@ func (k *kube) drainPod(ctx context.Context, p *drainedPod) (gone bool, err erro
 	if err != nil {
 		return false, err
 	}
-	current, err := decode[named](text)
+	current, err := decode[namedObject](text)
 	return current.Meta.UID != p.Meta.UID, err
 }
 

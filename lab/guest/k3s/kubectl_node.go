@@ -17,7 +17,7 @@ func (k *kube) node(ctx context.Context, name string) (node, error) {
 
 // mergePatch is "patch node|pod NAME --type=merge -p JSON".
 func (k *kube) mergePatch(ctx context.Context, w []string) error {
-	res, names := kind(w)
+	res, names := parseResource(w)
 	supported := res == "nodes" || res == "pods"
 	if !supported || len(names) != 1 || k.patchType != "merge" || !json.Valid([]byte(k.patch)) {
 		return errUnsupported
@@ -33,7 +33,7 @@ func (k *kube) mergePatch(ctx context.Context, w []string) error {
 // taint sets (key=value:effect) and removes (key:effect-) taints of a Node. A taint is its key and its effect:
 // --overwrite with another effect adds a second one.
 func (k *kube) taint(ctx context.Context, w []string) error {
-	res, rest := kind(w)
+	res, rest := parseResource(w)
 	if res != "nodes" || len(rest) < 2 {
 		return errUnsupported
 	}

@@ -40,7 +40,7 @@ func (k *kube) deletePods(ctx context.Context) error {
 
 // scale is "scale deployment NAME --replicas=N".
 func (k *kube) scale(ctx context.Context, w []string) error {
-	res, names := kind(w)
+	res, names := parseResource(w)
 	if res != "deployments" || len(names) != 1 {
 		return errUnsupported
 	}
@@ -71,7 +71,7 @@ func (k *kube) exec(ctx context.Context, w []string) error {
 	}
 	i := slices.IndexFunc(pods, func(p pod) bool { return p.Meta.Name == w[0] })
 	if i < 0 {
-		return failure(http.StatusNotFound, "NotFound", fmt.Sprintf("pods %q not found", w[0]))
+		return apiFailure(http.StatusNotFound, "NotFound", fmt.Sprintf("pods %q not found", w[0]))
 	}
 	own, err := k.node(ctx, pods[i].Spec.Node)
 	if err != nil {
@@ -93,25 +93,25 @@ func (k *kube) exec(ctx context.Context, w []string) error {
 			return err
 		}
 		targets := slices.DeleteFunc(pods, func(p pod) bool { return p.Status.Address != u.Hostname() })
-		return k.reach(ctx, own, targets, u.Path == "/large")
+		return k.simulatePodConnection(ctx, own, targets, u.Path == "/large")
 	case "timeout 5 nslookup":
 		if last != "kubernetes.default.svc.cluster.local" {
-			return k.exited(1)
+			return k.exitCodeError(1)
 		}
 		dns, err := k.pods(ctx, "kube-system", "k8s-app=kube-dns")
 		if err != nil {
 			return err
 		}
-		return k.reach(ctx, own, dns, false)
+		return k.simulatePodConnection(ctx, own, dns, false)
 	}
 	return errUnsupported
 }
 
-// reach ends as a command does that talks to the first of some pods, and that timeout ends if packets are lost.
-func (k *kube) reach(ctx context.Context, from node, pods []pod, fullSize bool) error {
+// simulatePodConnection ends as a command does that talks to the first of some pods, and that timeout ends if packets are lost.
+func (k *kube) simulatePodConnection(ctx context.Context, from node, pods []pod, fullSize bool) error {
 	const timedOut = 143
 	if len(pods) == 0 {
-		return k.exited(timedOut)
+		return k.exitCodeError(timedOut)
 	}
 	to, err := k.node(ctx, pods[0].Spec.Node)
 	if err != nil || to.Meta.Name == from.Meta.Name {
@@ -127,14 +127,14 @@ func (k *kube) reach(ctx context.Context, from node, pods []pod, fullSize bool) 
 		if err != nil {
 			return err
 		}
-		if !passes || !n.ready() {
-			return k.exited(timedOut)
+		if !passes || !n.isReady() {
+			return k.exitCodeError(timedOut)
 		}
 	}
 	return nil
 }
 
-func (k *kube) exited(code int) error {
+func (k *kube) exitCodeError(code int) error {
 	fmt.Fprintln(k.c.Stderr, "command terminated with exit code", code)
 	return errTold
 }

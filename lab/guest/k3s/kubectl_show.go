@@ -47,7 +47,7 @@ func (k *kube) show(res string, b []byte, many bool) (err error) {
 	case strings.HasPrefix(k.output, "jsonpath="):
 		return k.jsonpath(b, strings.Trim(strings.TrimPrefix(k.output, "jsonpath="), "'"))
 	case k.output == "name":
-		return k.names(res, b, many)
+		return k.printNames(res, b, many)
 	case k.output == "" || k.output == "wide":
 		if res == "nodes" {
 			return k.nodeTable(b, many)
@@ -60,7 +60,7 @@ func (k *kube) show(res string, b []byte, many bool) (err error) {
 	return errUnsupported
 }
 
-type named struct {
+type namedObject struct {
 	Meta meta                       `json:"metadata"`
 	Type string                     `json:"type"`
 	Data map[string]json.RawMessage `json:"data"`
@@ -75,8 +75,8 @@ func items[T any](b []byte, many bool) ([]T, error) {
 	return []T{one}, err
 }
 
-func (k *kube) names(res string, b []byte, many bool) error {
-	objs, err := items[named](b, many)
+func (k *kube) printNames(res string, b []byte, many bool) error {
+	objs, err := items[namedObject](b, many)
 	for _, o := range objs {
 		k.c.Printf("%s/%s\n", strings.TrimSuffix(res, "s"), o.Meta.Name)
 	}
@@ -103,7 +103,7 @@ func (k *kube) nodeTable(b []byte, many bool) error {
 	}
 
 	for _, n := range nodes {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s", n.Meta.Name, nodeState(n), roles(n), age(time.Since(n.Meta.Created)), n.Status.Info.KubeletVersion)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s", n.Meta.Name, nodeState(n), rolesColumn(n), ageText(time.Since(n.Meta.Created)), n.Status.Info.KubeletVersion)
 		if k.output == "wide" {
 			ip := "<none>"
 			for _, a := range n.Status.Addresses {
@@ -145,7 +145,7 @@ func (k *kube) podTable(b []byte, many bool) error {
 }
 
 func (k *kube) objectTable(b []byte, many bool) error {
-	objs, err := items[named](b, many)
+	objs, err := items[namedObject](b, many)
 	if err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ func (k *kube) objectTable(b []byte, many bool) error {
 		fmt.Fprintln(w, "NAME\tTYPE\tDATA\tAGE")
 	}
 	for _, o := range objs {
-		fmt.Fprintf(w, "%s\t%s\t%d\t%s\n", o.Meta.Name, o.Type, len(o.Data), age(time.Since(o.Meta.Created)))
+		fmt.Fprintf(w, "%s\t%s\t%d\t%s\n", o.Meta.Name, o.Type, len(o.Data), ageText(time.Since(o.Meta.Created)))
 	}
 	return w.Flush()
 }

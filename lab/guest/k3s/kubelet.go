@@ -52,7 +52,7 @@ func (p *process) connect(ctx context.Context, raw string, t secret) (*conn, err
 			return nil, fmt.Errorf("token CA hash does not match the Cluster CA certificate hash: %s != %s", t.hash, got)
 		}
 	}
-	return &conn{base: base, http: p.o.HTTP(&tls.Config{RootCAs: pool(ca)}, 20*time.Second), token: t, head: http.Header{}}, nil
+	return &conn{base: base, http: p.o.HTTP(&tls.Config{RootCAs: certPool(ca)}, 20*time.Second), token: t, head: http.Header{}}, nil
 }
 
 func (c *conn) do(ctx context.Context, method, path string, body any) ([]byte, int, error) {
@@ -104,7 +104,7 @@ func (c *conn) get(ctx context.Context, path string) ([]byte, error) {
 	return b, nil
 }
 
-func (c *conn) json(ctx context.Context, path string, v any) error {
+func (c *conn) getJSON(ctx context.Context, path string, v any) error {
 	b, err := c.get(ctx, path)
 	if err != nil {
 		return err
@@ -165,7 +165,7 @@ func (p *process) runAgent(ctx context.Context) error {
 func (k *kubelet) run(ctx context.Context, ready func()) error {
 	retry := ms(max(k.o.Settings().RetryMs, 50))
 	for {
-		err := k.identity(ctx)
+		err := k.fetchCertificate(ctx)
 		if err == nil {
 			break
 		}
@@ -183,12 +183,12 @@ func (k *kubelet) run(ctx context.Context, ready func()) error {
 	if err := k.start(ctx, ready, invalid); err != nil {
 		return err
 	}
-	defer k.inhibit(shutdown)()
+	defer k.inhibitShutdown(shutdown)()
 
 	for {
 		err := k.register(ctx)
 		if err == nil {
-			err = k.beat(ctx)
+			err = k.sendHeartbeat(ctx)
 		}
 		if err == nil {
 			break
@@ -205,7 +205,7 @@ func (k *kubelet) run(ctx context.Context, ready func()) error {
 	ready()
 
 	for beats := 0; sleep.For(ctx, ms(max(k.o.Settings().HeartbeatMs, 50))); beats++ {
-		if err := k.beat(ctx); err != nil && ctx.Err() == nil {
+		if err := k.sendHeartbeat(ctx); err != nil && ctx.Err() == nil {
 			k.logf("error", "Error updating node status, will retry: %v", err)
 		} else if err == nil && beats%3 == 0 {
 			k.learnServers(ctx) // k3s watches the endpoints of the API
@@ -215,8 +215,8 @@ func (k *kubelet) run(ctx context.Context, ready func()) error {
 	return nil
 }
 
-// identity proves the node's name and gets its certificate.
-func (k *kubelet) identity(ctx context.Context) error {
+// fetchCertificate proves the node's name and gets its certificate.
+func (k *kubelet) fetchCertificate(ctx context.Context) error {
 	pass, err := k.nodePassword()
 	if err != nil {
 		return err
@@ -234,7 +234,7 @@ func (k *kubelet) identity(ctx context.Context) error {
 		c.head.Set("K3s-Node-Password", pass)
 		c.head.Set("K3s-Node-Ip", k.addr)
 		var cfg map[string]any
-		if err := c.json(ctx, "/v1-k3s/config", &cfg); err != nil {
+		if err := c.getJSON(ctx, "/v1-k3s/config", &cfg); err != nil {
 			last = err
 			continue
 		}
@@ -269,7 +269,7 @@ func (k *kubelet) identity(ctx context.Context) error {
 			return err
 		}
 		k.base = c
-		k.api = k.o.HTTP(&tls.Config{RootCAs: pool(ca), Certificates: []tls.Certificate{pair}}, 10*time.Second)
+		k.api = k.o.HTTP(&tls.Config{RootCAs: certPool(ca), Certificates: []tls.Certificate{pair}}, 10*time.Second)
 		k.learnServers(ctx)
 		return nil
 	}
@@ -310,7 +310,7 @@ func (k *kubelet) learnServers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, failover)
 	defer cancel()
 	var list []string
-	if err := k.base.json(ctx, "/v1-k3s/apiservers", &list); err != nil {
+	if err := k.base.getJSON(ctx, "/v1-k3s/apiservers", &list); err != nil {
 		k.logf("warning", "Unable to list servers: %v", err) // the ones known so far will do
 		return
 	}
@@ -356,7 +356,7 @@ func (k *kubelet) call(ctx context.Context, method, path string, body any) ([]by
 	return nil, 0, last
 }
 
-func (k *kubelet) beat(ctx context.Context) error {
+func (k *kubelet) sendHeartbeat(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	_, code, err := k.call(ctx, http.MethodPut, "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/"+k.name, map[string]string{})
@@ -369,8 +369,8 @@ func (k *kubelet) beat(ctx context.Context) error {
 	return nil
 }
 
-// object is the Node as this kubelet wants it.
-func (k *kubelet) object() node {
+// desiredNode is the Node as this kubelet wants it.
+func (k *kubelet) desiredNode() node {
 	n := node{APIVersion: "v1", Kind: "Node"}
 	m := k.o.Machine()
 	n.Meta.Name = k.name
@@ -437,7 +437,7 @@ func (k *kubelet) register(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
 
-	n := k.object()
+	n := k.desiredNode()
 	b, code, err := k.call(ctx, http.MethodPost, "/api/v1/nodes", n)
 	if err == nil && code == http.StatusConflict {
 		patch := map[string]any{

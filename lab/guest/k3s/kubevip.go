@@ -66,7 +66,7 @@ func readKubeVIP(manifest []byte) (k kubeVIP) {
 // shareAddress keeps the pod as its manifest says, and has the API answer at the address while the guest
 // has it.
 func (s *server) shareAddress(ctx context.Context, api *http.Server) {
-	at := sharedAddress{api: api}
+	at := virtualIP{api: api}
 	defer at.release()
 	for sleep.For(ctx, controllerTick) {
 		manifest, _ := s.v.ReadFile(vipManifest) // without it there is no pod

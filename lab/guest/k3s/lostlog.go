@@ -40,8 +40,8 @@ func watchLog(cfg *embed.Config, file string) (lostLog, error) {
 	return lost, err
 }
 
-// abandon frees the ports of a parked etcd, which cannot be closed, and returns the error with which k3s ends.
-func (p *process) abandon(m *member, text string) error {
+// abandonEtcd frees the ports of a parked etcd, which cannot be closed, and returns the error with which k3s ends.
+func (p *process) abandonEtcd(m *etcdMember, text string) error {
 	m.stop()
 	for _, l := range m.Peers {
 		l.Close()

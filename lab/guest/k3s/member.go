@@ -21,15 +21,15 @@ import (
 // unreachable.
 const portEtcdInner = 2378
 
-// member is this server's etcd with the way to it.
-type member struct {
+// etcdMember is this server's etcd with the way to it.
+type etcdMember struct {
 	*embed.Etcd
 	stop func()
 	end  sync.Once
 }
 
 // Close ends both, once: etcd panics when it is closed again.
-func (m *member) Close() {
+func (m *etcdMember) Close() {
 	m.end.Do(func() {
 		m.stop()
 		select {
@@ -41,8 +41,8 @@ func (m *member) Close() {
 	})
 }
 
-// removed says that etcd stops, though nobody closed it: the cluster has put this member out.
-func (m *member) removed() bool {
+// wasRemoved says that etcd stops, though nobody closed it: the cluster has put this member out.
+func (m *etcdMember) wasRemoved() bool {
 	select {
 	case <-m.Server.StoppingNotify():
 		return true
@@ -53,8 +53,8 @@ func (m *member) removed() bool {
 
 func innerURL(addr string) []url.URL { return urls(fmt.Sprintf("https://%s:%d", addr, portEtcdInner)) }
 
-// lead opens etcd's client port and leads connections to etcd until stop is called.
-func (p *process) lead(ctx context.Context) (stop func(), err error) {
+// proxyClientPort opens etcd's client port and leads connections to etcd until stop is called.
+func (p *process) proxyClientPort(ctx context.Context) (stop func(), err error) {
 	if p.sqlite {
 		return func() {}, nil
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // A removed member stops its server and keeps its port open.
-func TestAnEtcdThatHasStoppedRefusesCallsAndDoesNotPanic(t *testing.T) {
+func TestStoppedEtcdRefusesCallsAndDoesNotPanic(t *testing.T) {
 	cfg := embed.NewConfig()
 	anyPort := []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	cfg.ListenPeerUrls = anyPort

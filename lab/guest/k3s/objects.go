@@ -130,7 +130,7 @@ type node struct {
 
 func (n *node) metadata() *meta { return &n.Meta }
 
-func (n node) ready() bool {
+func (n node) isReady() bool {
 	return slices.ContainsFunc(n.Status.Conditions, func(c condition) bool { return c.Type == "Ready" && c.Status == "True" })
 }
 
@@ -157,8 +157,8 @@ type lease struct {
 	Restored time.Time `json:"restored,omitzero"`
 }
 
-// valid reports whether the lease keeps its Node Ready.
-func (l *lease) valid(now time.Time, grace time.Duration) bool {
+// isValid reports whether the lease keeps its Node Ready.
+func (l *lease) isValid(now time.Time, grace time.Duration) bool {
 	return now.Sub(l.Renew) <= grace || now.Sub(l.Restored) <= grace
 }
 
@@ -170,7 +170,7 @@ func withReady(n node, l *lease, now time.Time, grace time.Duration, cni bool) n
 	if l != nil {
 		c.Heartbeat = l.Renew
 		c.Transition = l.Renew.Add(grace)
-		if l.valid(now, grace) {
+		if l.isValid(now, grace) {
 			c.Status = "True"
 			c.Reason = "KubeletReady"
 			c.Message = "kubelet is posting ready status"
@@ -234,8 +234,8 @@ type status struct {
 	Code       int    `json:"code"`
 }
 
-// roles is the ROLES column.
-func roles(n node) string {
+// rolesColumn is the ROLES column.
+func rolesColumn(n node) string {
 	var out []string
 	for _, k := range slices.Sorted(maps.Keys(n.Meta.Labels)) {
 		if r, ok := strings.CutPrefix(k, "node-role.kubernetes.io/"); ok {
@@ -248,8 +248,8 @@ func roles(n node) string {
 	return strings.Join(out, ",")
 }
 
-// age is kubectl's short duration.
-func age(d time.Duration) string {
+// ageText is kubectl's short duration.
+func ageText(d time.Duration) string {
 	switch {
 	case d < 2*time.Minute:
 		return strconv.Itoa(int(d.Seconds())) + "s"

@@ -19,8 +19,8 @@ type outage struct {
 	resumed time.Time // the last heartbeat that was late
 }
 
-// note records a heartbeat. It is late when the one before is older than late.
-func (o *outage) note(now time.Time, late time.Duration) {
+// recordHeartbeat records a heartbeat. It is late when the one before is older than late.
+func (o *outage) recordHeartbeat(now time.Time, late time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !o.beat.IsZero() && now.Sub(o.beat) > late {
@@ -29,8 +29,8 @@ func (o *outage) note(now time.Time, late time.Duration) {
 	o.beat = now
 }
 
-// recent reports whether the next heartbeat is late, or a late one has only just arrived.
-func (o *outage) recent(now time.Time, late time.Duration) bool {
+// isRecent reports whether the next heartbeat is late, or a late one has only just arrived.
+func (o *outage) isRecent(now time.Time, late time.Duration) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	overdue := !o.beat.IsZero() && now.Sub(o.beat) > late
@@ -53,9 +53,9 @@ func (s *server) settledLeases(ctx context.Context) (map[string]*lease, error) {
 
 		expired := false
 		for _, l := range leases {
-			expired = expired || !l.valid(now, s.grace())
+			expired = expired || !l.isValid(now, s.nodeGracePeriod())
 		}
-		if !expired || s.full() || now.After(until) || !s.outage.recent(now, s.lateBeat()) {
+		if !expired || s.hasNoSpaceAlarm() || now.After(until) || !s.outage.isRecent(now, s.lateBeat()) {
 			return leases, err
 		}
 		if !sleep.For(ctx, s.lateBeat()/20) {

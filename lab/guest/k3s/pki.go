@@ -129,8 +129,8 @@ func makeCAs(v *tree.View) error {
 // renewWithin is how long before its end a start of k3s renews a server's certificate.
 const renewWithin = 120 * 24 * time.Hour
 
-// keeps reports whether a start of k3s leaves a file pair as it is.
-func (a *authority) keeps(v *tree.View, file string, names []string) bool {
+// keepsKeyPair reports whether a start of k3s leaves a file pair as it is.
+func (a *authority) keepsKeyPair(v *tree.View, file string, names []string) bool {
 	cert, _ := v.ReadFile(file + ".crt")
 	key, _ := v.ReadFile(file + ".key")
 	pair, err := tls.X509KeyPair(cert, key)
@@ -143,13 +143,13 @@ func (a *authority) keeps(v *tree.View, file string, names []string) bool {
 	return sameNames && c.CheckSignatureFrom(a.cert) == nil && time.Until(c.NotAfter) > renewWithin
 }
 
-// leaf signs a certificate into a file pair, unless that is still good.
-func leaf(v *tree.View, ca, file, cn string, orgs, names []string) error {
+// ensureLeafCert signs a certificate into a file pair, unless that is still good.
+func ensureLeafCert(v *tree.View, ca, file, cn string, orgs, names []string) error {
 	a, err := loadCA(v, ca)
 	if err != nil {
 		return err
 	}
-	if a.keeps(v, file, names) {
+	if a.keepsKeyPair(v, file, names) {
 		return nil
 	}
 	cert, key, err := a.sign(cn, orgs, names)
@@ -159,7 +159,7 @@ func leaf(v *tree.View, ca, file, cn string, orgs, names []string) error {
 	return errors.Join(v.Put(file+".crt", cert, 0o644), v.Put(file+".key", key, 0o600))
 }
 
-func pool(pemBytes []byte) *x509.CertPool {
+func certPool(pemBytes []byte) *x509.CertPool {
 	p := x509.NewCertPool()
 	p.AppendCertsFromPEM(pemBytes)
 	return p

@@ -105,28 +105,28 @@ var (
 
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
 
-func (p *pod) metadata() *meta   { return &p.Meta }
-func (p *pod) path() string      { return pathIn(p.Meta.Namespace, "pods") + "/" + p.Meta.Name }
-func (p *pod) ready() bool       { return slices.Contains(p.Status.Conditions, podReady) }
-func (p *pod) terminating() bool { return p.Meta.Deleted != nil }
-func (p *pod) finished() bool    { return p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" }
+func (p *pod) metadata() *meta     { return &p.Meta }
+func (p *pod) path() string        { return pathIn(p.Meta.Namespace, "pods") + "/" + p.Meta.Name }
+func (p *pod) isReady() bool       { return slices.Contains(p.Status.Conditions, podReady) }
+func (p *pod) isTerminating() bool { return p.Meta.Deleted != nil }
+func (p *pod) isFinished() bool    { return p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" }
 
 // countHealthy counts the pods that a Service would use. A terminating pod keeps its condition Ready, but gets no requests.
 func countHealthy(pods []*pod) int {
-	return len(filter(pods, func(p *pod) bool { return p.ready() && !p.terminating() }))
+	return len(filter(pods, func(p *pod) bool { return p.isReady() && !p.isTerminating() }))
 }
 
-// run gives the pod the status that its kubelet would report.
-func (p *pod) run(c cluster) {
+// updateStatus gives the pod the status that its kubelet would report.
+func (p *pod) updateStatus(c cluster) {
 	n, found := c.node(p.Spec.Node)
 	if !found {
 		return
 	}
 	p.Lab.NodeUID = n.Meta.UID
-	if p.finished() {
+	if p.isFinished() {
 		return
 	}
-	if !n.ready() {
+	if !n.isReady() {
 		if !c.leasesStale {
 			p.Status.Conditions = []podCondition{podScheduled, podNotReady}
 		}
@@ -167,7 +167,7 @@ func (p *pod) containerStatuses(now time.Time) []containerStatus {
 
 // terminate begins the pod's deletion. As in Kubernetes, deletionTimestamp is the end of the grace period.
 func (p *pod) terminate(now time.Time) {
-	if p.terminating() {
+	if p.isTerminating() {
 		return
 	}
 
@@ -187,18 +187,18 @@ func (p *pod) terminate(now time.Time) {
 	p.Lab.Ends = now.Add(seconds(min(pause, grace)))
 }
 
-// gone reports whether the pod has ended, or its Node was deleted. Only a kubelet confirms the end of a pod with a
+// isGone reports whether the pod has ended, or its Node was deleted. Only a kubelet confirms the end of a pod with a
 // grace period, so that pod stays while its Node is not Ready.
-func (p *pod) gone(c cluster) bool {
+func (p *pod) isGone(c cluster) bool {
 	n, _ := c.node(p.Spec.Node)
 	switch {
 	case p.Lab.NodeUID != "" && p.Lab.NodeUID != n.Meta.UID:
 		return true
-	case !p.terminating():
+	case !p.isTerminating():
 		return false
 	case *p.Meta.Grace == 0:
 		return true
 	}
 	rebooted := p.Lab.BootID != n.Status.Info.BootID
-	return n.ready() && (rebooted || !c.now.Before(p.Lab.Ends))
+	return n.isReady() && (rebooted || !c.now.Before(p.Lab.Ends))
 }

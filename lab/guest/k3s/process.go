@@ -74,11 +74,11 @@ func newProcess(c *shell.Call, o *system.OS, role string, args []string) (*proce
 	if ip := cfg.list("node-ip"); len(ip) > 0 && !slices.Contains(ip, p.addr) {
 		return p, fmt.Errorf("node-ip %s is not an address of this host", strings.Join(ip, ","))
 	}
-	if err := errors.Join(cfg.families(), p.kernelFlags()); err != nil {
+	if err := errors.Join(cfg.checkAddressFamilies(), p.kernelFlags()); err != nil {
 		return p, err
 	}
 
-	if cfg.on("with-node-id") {
+	if cfg.isEnabled("with-node-id") {
 		id, err := p.nodeID()
 		if err != nil {
 			return p, err

@@ -16,10 +16,10 @@ const (
 	bootstrapKey = "/bootstrap/"
 )
 
-// reset implements "k3s server --cluster-reset": etcd gets the data of a snapshot and this server as its only
+// clusterReset implements "k3s server --cluster-reset": etcd gets the data of a snapshot and this server as its only
 // member, and k3s ends. The authorities come out of the snapshot, for which the token must be the one of
 // then.
-func (p *process) reset(ctx context.Context) error {
+func (p *process) clusterReset(ctx context.Context) error {
 	file := p.cfg.get("cluster-reset-restore-path")
 	switch {
 	case file == "":
@@ -28,7 +28,7 @@ func (p *process) reset(ctx context.Context) error {
 		return errors.New("cannot perform cluster-reset while server URL is set - remove server from configuration before resetting")
 	case p.cfg.get("token") == "" && !exists(p.v, tokenFile): // a token-file is not looked at
 		return errors.New(tokenFile + " does not exist, please pass --token to complete the restoration")
-	case p.cfg.on("etcd-s3"): // the path is taken for the name of an object in the bucket
+	case p.cfg.isEnabled("etcd-s3"): // the path is taken for the name of an object in the bucket
 		return errors.New("starting kubernetes: preparing server: start managed database: failed to initialize S3 client")
 	case exists(p.v, resetFlag):
 		return errors.New("starting kubernetes: preparing server: cluster-reset was successfully performed, please remove the cluster-reset flag and start k3s normally, " +

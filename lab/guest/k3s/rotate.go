@@ -40,7 +40,7 @@ func rotateToken(ctx context.Context, c *shell.Call, o *system.OS, args []string
 	if len(args) != 2 || args[0] != "rotate" || !strings.HasPrefix(args[1], "--new-token=") {
 		return c.Refuse("token " + strings.Join(args, " "))
 	}
-	s := &server{process: local(c, o)}
+	s := &server{process: localProcess(c, o)}
 	if err := s.rotate(ctx, strings.TrimPrefix(args[1], "--new-token=")); err != nil {
 		s.logf("fatal", "Error: %v", err)
 		return 1
@@ -62,7 +62,7 @@ func (s *server) rotate(ctx context.Context, to string) error {
 	}
 	defer s.client.Close()
 
-	ctx, cancel := context.WithTimeout(ctx, requestLimit)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	r, err := s.client.Delete(ctx, s.bootstrapKey())
 	if err != nil {

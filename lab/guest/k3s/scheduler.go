@@ -16,7 +16,7 @@ type toleration struct {
 	Seconds  *int   `json:"tolerationSeconds,omitempty"`
 }
 
-func (t taint) toleratedBy(o toleration) bool {
+func (t taint) isToleratedBy(o toleration) bool {
 	key := o.Key == "" || o.Key == t.Key
 	value := o.Operator == "Exists" || o.Value == t.Value
 	effect := o.Effect == "" || o.Effect == t.Effect
@@ -35,50 +35,50 @@ func schedule(pods []*pod, c cluster) {
 		if p.Spec.Node != "" {
 			continue
 		}
-		open := filter(c.nodes, func(n node) bool { return c.obstacle(p, n) == "" })
+		open := filter(c.nodes, func(n node) bool { return c.whyUnschedulable(p, n) == "" })
 		if len(open) == 0 {
-			p.Status.Conditions = []podCondition{c.unschedulable(p)}
+			p.Status.Conditions = []podCondition{c.unschedulableCondition(p)}
 			continue
 		}
 
 		best := slices.MinFunc(open, func(a, b node) int {
-			return cmp.Or(p.untolerated(a)-p.untolerated(b), load[a.Meta.Name]-load[b.Meta.Name])
+			return cmp.Or(p.countUntoleratedTaints(a)-p.countUntoleratedTaints(b), load[a.Meta.Name]-load[b.Meta.Name])
 		})
 		p.Spec.Node = best.Meta.Name
 		load[p.Spec.Node]++
 	}
 }
 
-func (p *pod) untolerated(n node) int {
-	return len(filter(n.Spec.Taints, func(t taint) bool { return !slices.ContainsFunc(p.Spec.Tolerations, t.toleratedBy) }))
+func (p *pod) countUntoleratedTaints(n node) int {
+	return len(filter(n.Spec.Taints, func(t taint) bool { return !slices.ContainsFunc(p.Spec.Tolerations, t.isToleratedBy) }))
 }
 
-// obstacle says in kube-scheduler's words why a Node does not take a pod, or returns "".
-func (c cluster) obstacle(p *pod, n node) string {
+// whyUnschedulable says in kube-scheduler's words why a Node does not take a pod, or returns "".
+func (c cluster) whyUnschedulable(p *pod, n node) string {
 	if n.Spec.Unschedulable {
 		return "were unschedulable"
 	}
 	for _, t := range n.Spec.Taints {
-		if t.Effect != "PreferNoSchedule" && !slices.ContainsFunc(p.Spec.Tolerations, t.toleratedBy) {
+		if t.Effect != "PreferNoSchedule" && !slices.ContainsFunc(p.Spec.Tolerations, t.isToleratedBy) {
 			return fmt.Sprintf("had untolerated taint {%s: %s}", t.Key, t.Value)
 		}
 	}
 
 	switch {
-	case !n.ready():
+	case !n.isReady():
 		return "were not ready"
 	case !selector{Labels: p.Spec.NodeSelector}.matches(n.Meta.Labels):
 		return "didn't match Pod's node affinity/selector"
-	case slices.ContainsFunc(c.volumes, func(v localVolume) bool { return v.claimedBy(p) && !v.availableOn(n) }):
+	case slices.ContainsFunc(c.volumes, func(v localVolume) bool { return v.isClaimedBy(p) && !v.availableOn(n) }):
 		return "had volume node affinity conflict"
 	}
 	return ""
 }
 
-func (c cluster) unschedulable(p *pod) podCondition {
+func (c cluster) unschedulableCondition(p *pod) podCondition {
 	counts := map[string]int{}
 	for _, n := range c.nodes {
-		counts[c.obstacle(p, n)]++
+		counts[c.whyUnschedulable(p, n)]++
 	}
 	var reasons []string
 	for obstacle, count := range counts {
@@ -89,7 +89,7 @@ func (c cluster) unschedulable(p *pod) podCondition {
 	return podCondition{Type: podScheduled.Type, Status: "False", Reason: "Unschedulable", Message: message}
 }
 
-func (v localVolume) claimedBy(p *pod) bool {
+func (v localVolume) isClaimedBy(p *pod) bool {
 	type podVolume struct {
 		PersistentVolumeClaim struct{ ClaimName string }
 	}

@@ -34,7 +34,7 @@ type server struct {
 	pass      string // of the cluster's token
 	agentPass string // of the agents' token
 	caPEM     []byte // server CA
-	etcd      *member
+	etcd      *etcdMember
 	client    *clientv3.Client
 	outage    outage
 	started   time.Time // when the API became ready
@@ -71,7 +71,7 @@ func (p *process) serve(ctx context.Context) error {
 	}
 	members := ""
 	if initial != nil {
-		if members, err = p.join(ctx, initial, name); err != nil {
+		if members, err = p.joinAsLearner(ctx, initial, name); err != nil {
 			return fmt.Errorf("ETCD join failed: %w", err)
 		}
 	}
@@ -85,7 +85,7 @@ func (p *process) serve(ctx context.Context) error {
 		return err
 	}
 	defer stopMetrics()
-	if err := errors.Join(s.voter(ctx), s.knownPeer(ctx)); err != nil {
+	if err := errors.Join(s.waitForPromotion(ctx), s.knownPeer(ctx)); err != nil {
 		return err
 	}
 
@@ -103,10 +103,10 @@ func (p *process) serve(ctx context.Context) error {
 	defer cancel()
 	wg.Go(func() { p.manageLearners(run, s.etcd.Etcd, s.client) })
 	wg.Go(func() { p.followCut(run, s.etcd.Etcd) })
-	wg.Go(func() { p.control(run, s.client) })
+	wg.Go(func() { p.runControllers(run, s.client) })
 	err = errors.Join(
-		s.kubeconfig(),
-		unlessFull(s.store().found(ctx)),
+		s.writeKubeconfig(),
+		unlessFull(s.store().createInitialObjects(ctx)),
 		unlessFull(s.saveBootstrap(ctx)),
 		s.afterReset(ctx),
 		s.startFlannel(),
@@ -149,39 +149,39 @@ func (p *process) serve(ctx context.Context) error {
 	case err := <-exited:
 		return err
 	case err := <-s.etcd.Err():
-		if !s.etcd.removed() {
+		if !s.etcd.wasRemoved() {
 			return err
 		}
 	case <-s.etcd.Server.StopNotify():
 	}
 
 	// It does not end: it asks for a restart in its log, and its API hangs.
-	p.removed()
+	p.markRemoved()
 	s.hung.Store(true)
 	s.etcd.Close()
 	<-ctx.Done()
 	return nil
 }
 
-// voter waits until a learner has been promoted: k3s does not start its API on
+// waitForPromotion waits until a learner has been promoted: k3s does not start its API on
 // a learner.
-func (s *server) voter(ctx context.Context) error {
+func (s *server) waitForPromotion(ctx context.Context) error {
 	start := time.Now()
-	learner, member := s.learner()
+	learner, member := s.learnerState()
 	if member && !learner {
 		return nil
 	}
 
 	s.info("Waiting for this server to be promoted from learner to voting member")
 	for learner {
-		if !member || s.etcd.removed() {
-			s.removed()
+		if !member || s.etcd.wasRemoved() {
+			s.markRemoved()
 			return errors.New("etcdserver: server stopped")
 		}
 		if !sleep.For(ctx, 50*time.Millisecond) {
 			return ctx.Err()
 		}
-		learner, member = s.learner()
+		learner, member = s.learnerState()
 	}
 	s.o.LogWait("learner promotion", start)
 	return nil
@@ -203,9 +203,9 @@ func (s *server) knownPeer(ctx context.Context) error {
 	}
 }
 
-// learner tells whether this etcd has no vote, and whether it is a member at all:
+// learnerState tells whether this etcd has no vote, and whether it is a member at all:
 // etcd's own IsLearner panics once the member was removed.
-func (s *server) learner() (learner, member bool) {
+func (s *server) learnerState() (learner, member bool) {
 	m := s.etcd.Server.Cluster().Member(s.etcd.Server.MemberID())
 	return m == nil || m.IsLearner, m != nil
 }
@@ -223,16 +223,16 @@ func (s *server) prepare(ctx context.Context) ([]string, error) {
 	}
 
 	if s.sqlite && exists(s.v, sqliteLog) {
-		return nil, s.known(text)
+		return nil, s.prepareReturningServer(text)
 	}
 	if hasMember(s.v) {
 		s.info("Managed etcd cluster bootstrap already complete and initialized")
-		return nil, s.known(text)
+		return nil, s.prepareReturningServer(text)
 	}
 	if url := s.cfg.get("server"); url != "" {
 		return s.bootstrap(ctx, url, text)
 	}
-	return nil, s.first(text)
+	return nil, s.prepareFirstServer(text)
 }
 
 // A server on SQLite keeps its objects in an etcd that only it can reach. That etcd's folder has the name of SQLite's
@@ -246,10 +246,10 @@ const (
 func (s *server) chooseDatastore() error {
 	switch has := exists(s.v, sqliteFile); {
 	case hasMember(s.v): // even the data of an earlier attempt wins
-	case has && s.cfg.on("cluster-init"):
+	case has && s.cfg.isEnabled("cluster-init"):
 		s.info("Migrating content from sqlite to etcd")
 		return errors.Join(s.v.RemoveAll(etcdDir), s.v.Rename(sqliteLog, etcdDir), s.v.Rename(sqliteFile, sqliteFile+".migrated"))
-	case has, !s.cfg.on("cluster-init") && s.cfg.get("server") == "":
+	case has, !s.cfg.isEnabled("cluster-init") && s.cfg.get("server") == "":
 		s.sqlite = true
 		return s.v.Put(sqliteFile, nil, 0o600)
 	}
@@ -272,8 +272,8 @@ func (p *process) storeURL() string {
 	return clientURL(p.addr)
 }
 
-// known prepares a server that was in the cluster before. checkToken tries its token later.
-func (s *server) known(text string) error {
+// prepareReturningServer prepares a server that was in the cluster before. checkToken tries its token later.
+func (s *server) prepareReturningServer(text string) error {
 	last, _ := s.v.ReadFile(tokenFile) // parseToken refuses an empty token
 	t, err := parseToken(cmp.Or(text, strings.TrimSpace(string(last))))
 	if err != nil {
@@ -294,8 +294,8 @@ func (s *server) readCredentials() error {
 	return err
 }
 
-// first makes a new cluster's authorities and token.
-func (s *server) first(text string) error {
+// prepareFirstServer makes a new cluster's authorities and token.
+func (s *server) prepareFirstServer(text string) error {
 	s.pass = text
 	if text == "" {
 		s.pass = randomHex(16)
@@ -355,7 +355,7 @@ func (s *server) bootstrap(ctx context.Context, url, text string) ([]string, err
 		return nil, wrap(fmt.Errorf("failed to get CA certs: %w", err))
 	}
 	var data map[string][]byte
-	if err := c.json(ctx, "/v1-k3s/server-bootstrap", &data); err != nil {
+	if err := c.getJSON(ctx, "/v1-k3s/server-bootstrap", &data); err != nil {
 		return nil, wrap(err)
 	}
 
@@ -396,7 +396,7 @@ func (s *server) bootstrap(ctx context.Context, url, text string) ([]string, err
 			IsLearner  bool     `json:"isLearner"`
 		} `json:"members"`
 	}
-	if err := c.json(ctx, "/db/info", &info); err != nil {
+	if err := c.getJSON(ctx, "/db/info", &info); err != nil {
 		return nil, wrap(err)
 	}
 
@@ -418,7 +418,7 @@ var critical = []string{
 	"disable-cloud-controller", "disable-helm-controller", "disable-network-policy", "disable-kube-proxy", "embedded-registry",
 }
 
-func (p *process) critical() map[string]string {
+func (p *process) criticalSettings() map[string]string {
 	all := map[string]string{}
 	for _, key := range critical {
 		all[key] = strings.Join(p.cfg.list(key), ",")
@@ -429,12 +429,12 @@ func (p *process) critical() map[string]string {
 // sameSettings refuses to join servers that have other critical settings.
 func (s *server) sameSettings(ctx context.Context, c *conn) error {
 	var theirs struct{ Critical map[string]string }
-	if err := c.json(ctx, "/v1-k3s/config", &theirs); err != nil {
+	if err := c.getJSON(ctx, "/v1-k3s/config", &theirs); err != nil {
 		return err
 	}
 
 	same := true
-	for key, value := range s.critical() {
+	for key, value := range s.criticalSettings() {
 		if theirs.Critical[key] != value {
 			s.logf("warning", "critical configuration mismatched: %s", key)
 			same = false
@@ -453,13 +453,13 @@ func (s *server) serverCerts() error {
 		"kubernetes.default.svc.cluster.local",
 	}, s.cfg.list("tls-san")...)
 	return errors.Join(
-		leaf(s.v, "ServerCA", tlsDir+"/serving-kube-apiserver", "kube-apiserver", nil, names),
-		leaf(s.v, "ClientCA", tlsDir+"/client-admin", "system:admin", []string{"system:masters"}, nil),
+		ensureLeafCert(s.v, "ServerCA", tlsDir+"/serving-kube-apiserver", "kube-apiserver", nil, names),
+		ensureLeafCert(s.v, "ClientCA", tlsDir+"/client-admin", "system:admin", []string{"system:masters"}, nil),
 	)
 }
 
-// kubeconfig writes /etc/rancher/k3s/k3s.yaml.
-func (s *server) kubeconfig() error {
+// writeKubeconfig writes /etc/rancher/k3s/k3s.yaml.
+func (s *server) writeKubeconfig() error {
 	cert, err1 := s.v.ReadFile(tlsDir + "/client-admin.crt")
 	key, err2 := s.v.ReadFile(tlsDir + "/client-admin.key")
 	if err := errors.Join(err1, err2); err != nil {
@@ -522,8 +522,8 @@ func (s *server) memberInfo(w http.ResponseWriter, r *http.Request) {
 		out = append(out, member{strconv.FormatUint(m.ID, 16), m.Name, m.PeerURLs, m.ClientURLs, m.IsLearner})
 	}
 
-	reply(w, map[string]any{"members": out})
+	replyJSON(w, map[string]any{"members": out})
 }
 
-// base is the last part of a request's path.
-func base(r *http.Request) string { return path.Base(r.URL.Path) }
+// lastPathSegment is the last part of a request's path.
+func lastPathSegment(r *http.Request) string { return path.Base(r.URL.Path) }

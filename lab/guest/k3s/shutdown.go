@@ -77,9 +77,9 @@ func (k *kubelet) readShutdownConfig() (c shutdownConfig, err error) {
 	return c, nil
 }
 
-// inhibit delays a shutdown until release is called, if logind allows the whole time. There are no pods to end, so
+// inhibitShutdown delays a shutdown until release is called, if logind allows the whole time. There are no pods to end, so
 // the kubelet only logs what it would do.
-func (k *kubelet) inhibit(c shutdownConfig) (release func()) {
+func (k *kubelet) inhibitShutdown(c shutdownConfig) (release func()) {
 	total := c.Period
 	for _, group := range c.ByPriority {
 		total += time.Duration(group.Seconds) * time.Second

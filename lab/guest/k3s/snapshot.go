@@ -53,7 +53,7 @@ func snapshot(ctx context.Context, c *shell.Call, o *system.OS, args []string) i
 		}
 	}
 
-	p := local(c, o)
+	p := localProcess(c, o)
 	if cfg, _, err := readConfig(p.v, "server", nil, nil); err == nil && cfg.get("node-name") != "" {
 		p.name = strings.ToLower(cfg.get("node-name"))
 	}
@@ -70,7 +70,7 @@ func snapshot(ctx context.Context, c *shell.Call, o *system.OS, args []string) i
 		err = p.listSnapshots(c, dir, output)
 	case "delete":
 		for _, n := range names {
-			if e := p.v.Remove(clean(dir, n)); e != nil {
+			if e := p.v.Remove(joinBaseName(dir, n)); e != nil {
 				err = errors.Join(err, e)
 				continue
 			}
@@ -111,7 +111,7 @@ func (p *process) saveSnapshot(ctx context.Context, dir, name string) error {
 		return err
 	}
 	file := fmt.Sprintf("%s-%s-%d", name, p.name, time.Now().Unix())
-	f, err := p.v.OpenFile(clean(dir, file), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := p.v.OpenFile(joinBaseName(dir, file), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
@@ -138,11 +138,11 @@ func (p *process) listSnapshots(c *shell.Call, dir, output string) error {
 	}
 	items := []item{}
 	for _, e := range es {
-		fi, err := p.v.Stat(clean(dir, e.Name()))
+		fi, err := p.v.Stat(joinBaseName(dir, e.Name()))
 		if err != nil {
 			return err
 		}
-		items = append(items, item{e.Name(), "file://" + clean(dir, e.Name()), p.name, fi.ModTime().UTC(), fi.Size()})
+		items = append(items, item{e.Name(), "file://" + joinBaseName(dir, e.Name()), p.name, fi.ModTime().UTC(), fi.Size()})
 	}
 
 	if output == "json" {

@@ -26,15 +26,15 @@ func (p *process) quota() (quota int64, err error) {
 	return quota, nil
 }
 
-// full reports whether etcd has raised NOSPACE.
-func (s *server) full() bool {
+// hasNoSpaceAlarm reports whether etcd has raised NOSPACE.
+func (s *server) hasNoSpaceAlarm() bool {
 	return slices.ContainsFunc(s.etcd.Server.Alarms(), func(a *etcdserverpb.AlarmMember) bool { return a.GetAlarm() == etcdserverpb.AlarmType_NOSPACE })
 }
 
 // freeSpace defragments this member and disarms the alarms, as k3s does at its start. It compacts nothing, so a member
 // that is still at its quota raises the alarm again with the next write.
 func (s *server) freeSpace(ctx context.Context) error {
-	if !s.full() {
+	if !s.hasNoSpaceAlarm() {
 		return nil
 	}
 	s.info("Defragmenting etcd database")
@@ -53,10 +53,10 @@ func unlessFull(err error) error {
 	return err
 }
 
-// judgedAt returns the time at which the leases decide whether Nodes are Ready. A Node's status is a write too, so it
+// leaseCheckTime returns the time at which the leases decide whether Nodes are Ready. A Node's status is a write too, so it
 // stays as it was when etcd became full.
-func (s *server) judgedAt(leases map[string]*lease) (at time.Time) {
-	if !s.full() {
+func (s *server) leaseCheckTime(leases map[string]*lease) (at time.Time) {
+	if !s.hasNoSpaceAlarm() {
 		return time.Now()
 	}
 	for _, l := range leases {

@@ -31,13 +31,13 @@ var (
 	errConflict = errors.New("the object has been modified; please apply your changes to the latest version and try again")
 )
 
-func version(rev int64) string { return strconv.FormatInt(rev, 10) }
+func formatRevision(rev int64) string { return strconv.FormatInt(rev, 10) }
 
 // decodeStored decodes a value of etcd. An apiObject gets the revision as its resourceVersion.
 func decodeStored[T any](value []byte, rev int64) (T, error) {
 	object, err := decode[T](value)
 	if o, ok := any(&object).(apiObject); ok {
-		o.metadata().Version = version(rev)
+		o.metadata().Version = formatRevision(rev)
 	}
 	return object, err
 }
@@ -104,7 +104,7 @@ func (s *store) putNode(ctx context.Context, n node) (node, error) {
 	case !r.Succeeded:
 		return n, errConflict
 	}
-	n.Meta.Version = version(r.Header.Revision)
+	n.Meta.Version = formatRevision(r.Header.Revision)
 	return n, nil
 }
 
@@ -157,8 +157,8 @@ func (s *store) leases(ctx context.Context) (map[string]*lease, error) {
 	return out, nil
 }
 
-// renew notes a heartbeat.
-func (s *store) renew(ctx context.Context, name string, grace time.Duration) error {
+// renewLease notes a heartbeat.
+func (s *store) renewLease(ctx context.Context, name string, grace time.Duration) error {
 	r, err := s.c.Get(ctx, leasesKey+name)
 	if err != nil {
 		return err
@@ -199,8 +199,8 @@ type namespaceObject struct {
 	Spec       any    `json:"spec,omitempty"` // only of a DaemonSet
 }
 
-// found makes what every cluster has from its first moment on.
-func (s *store) found(ctx context.Context) error {
+// createInitialObjects makes what every cluster has from its first moment on.
+func (s *store) createInitialObjects(ctx context.Context) error {
 	n := namespaceObject{APIVersion: "v1", Kind: "Namespace"}
 	n.Meta = meta{Name: "kube-system"}
 	n.Meta.assignIdentity(time.Now())

@@ -18,11 +18,11 @@ import (
 	"github.com/homeiac/homelab/lab/guest/system"
 )
 
-// sharedAddress has the API answer at the address that kube-vip gave its guest.
+// virtualIP has the API answer at the address that kube-vip gave its guest.
 //
 // A server that hangs, is paused or lost its power is a stopped process, and still has its socket there. So all
 // servers share the port (SO_REUSEPORT), and the latest has the kernel give it all new connections.
-type sharedAddress struct {
+type virtualIP struct {
 	api      *http.Server
 	at       netip.AddrPort
 	listener net.Listener // nil while this server does not hold the address
@@ -30,7 +30,7 @@ type sharedAddress struct {
 }
 
 // serveAt has the API answer at the address, in loopback only. A zero one gives the address up.
-func (s *sharedAddress) serveAt(ctx context.Context, a netip.Addr) {
+func (s *virtualIP) serveAt(ctx context.Context, a netip.Addr) {
 	if !a.Is4() || !a.IsLoopback() {
 		s.release()
 		return
@@ -55,7 +55,7 @@ func (s *sharedAddress) serveAt(ctx context.Context, a netip.Addr) {
 	go func() { _ = s.api.ServeTLS(l, "", "") }()
 }
 
-func (s *sharedAddress) release() {
+func (s *virtualIP) release() {
 	if s.listener != nil {
 		s.listener.Close()
 		s.listener = nil

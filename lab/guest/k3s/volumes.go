@@ -40,9 +40,9 @@ func (s *store) localVolumes(ctx context.Context) ([]localVolume, error) {
 	return volumes, err
 }
 
-func (s *server) volumes(mux *http.ServeMux) {
+func (s *server) registerVolumeRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /api/v1/persistentvolumes", s.forAdmins("persistentvolumes", s.listVolumes))
-	mux.HandleFunc("POST /api/v1/persistentvolumes", s.authorized(s.createVolume))
+	mux.HandleFunc("POST /api/v1/persistentvolumes", s.requireClientCert(s.createVolume))
 	mux.HandleFunc("GET /api/v1/persistentvolumes/{name}", s.forAdmins("persistentvolumes", s.getOrDeleteVolume))
 	mux.HandleFunc("DELETE /api/v1/persistentvolumes/{name}", s.forAdmins("persistentvolumes", s.getOrDeleteVolume))
 	mux.HandleFunc("DELETE "+deployedPath("persistentvolumeclaims", "{ns}", "{name}"), s.forAdmins("persistentvolumeclaims", s.deleteClaim))
@@ -100,12 +100,12 @@ func (s *server) listVolumes(r *http.Request) (any, error) {
 // createVolume also does what the volume controller does: one that names a claim is
 // bound to it.
 func (s *server) createVolume(w http.ResponseWriter, r *http.Request) {
-	if !permitted(w, r, "") {
+	if !requireAdminOrNode(w, r, "") {
 		return
 	}
 	var v volume
 	if err := json.NewDecoder(r.Body).Decode(&v); err != nil || v.Meta.Name == "" {
-		refuse(w, http.StatusBadRequest, "BadRequest", "a PersistentVolume has a name")
+		writeAPIError(w, http.StatusBadRequest, "BadRequest", "a PersistentVolume has a name")
 		return
 	}
 
@@ -121,18 +121,18 @@ func (s *server) createVolume(w http.ResponseWriter, r *http.Request) {
 		err = errExists
 	}
 	if err != nil {
-		failed(w, "persistentvolumes", v.Meta.Name, err)
+		writeStoreError(w, "persistentvolumes", v.Meta.Name, err)
 		return
 	}
 	w.WriteHeader(http.StatusCreated)
-	reply(w, v)
+	replyJSON(w, v)
 }
 
-// several prints resources of several kinds in one list, as "get nodes,pods" does.
-func (k *kube) several(ctx context.Context, kinds string) error {
+// getSeveralKinds prints resources of several kinds in one list, as "get nodes,pods" does.
+func (k *kube) getSeveralKinds(ctx context.Context, kinds string) error {
 	all := list[json.RawMessage]{APIVersion: "v1", Kind: "List", Meta: map[string]string{"resourceVersion": ""}, Items: []json.RawMessage{}}
 	for word := range strings.SplitSeq(kinds, ",") {
-		res, _ := kind([]string{word})
+		res, _ := parseResource([]string{word})
 		if res == "" || k.output != "json" {
 			return errUnsupported
 		}

@@ -10,16 +10,16 @@ import (
 // compares lists, because here a Node becomes NotReady without a write to etcd.
 func (s *server) watchNodes(w http.ResponseWriter, r *http.Request, only string) {
 	if r.URL.Query().Has("sendInitialEvents") { // the client then lists first
-		refuse(w, http.StatusUnprocessableEntity, "Invalid", "sendInitialEvents is forbidden for watch unless the WatchList feature gate is enabled")
+		writeAPIError(w, http.StatusUnprocessableEntity, "Invalid", "sendInitialEvents is forbidden for watch unless the WatchList feature gate is enabled")
 		return
 	}
 
 	send := func(kind string, n node) {
 		var object any = n
 		if asTable(r) {
-			object = table(n)
+			object = nodesAsTable(n)
 		}
-		reply(w, map[string]any{"type": kind, "object": object})
+		replyJSON(w, map[string]any{"type": kind, "object": object})
 	}
 
 	var known map[string]node

@@ -63,7 +63,7 @@ func (w *workloads) reconcile(c cluster) {
 	creators := map[string]bool{}
 	for _, d := range w.Deployments {
 		creators[d.Meta.UID] = true
-		w.replicate(d, c.now)
+		w.syncReplicas(d, c.now)
 		schedule(w.podsOf(d.Meta), c)
 	}
 	for _, b := range filter(w.Budgets, (*budget).hasOwnPods) {
@@ -85,18 +85,18 @@ func (w *workloads) reconcile(c cluster) {
 
 // runPods updates the status of all pods, and of their Deployments.
 func (w *workloads) runPods(c cluster) {
-	w.Pods = slices.DeleteFunc(w.Pods, func(p *pod) bool { return p.gone(c) })
+	w.Pods = slices.DeleteFunc(w.Pods, func(p *pod) bool { return p.isGone(c) })
 	for _, p := range w.Pods {
-		p.run(c)
+		p.updateStatus(c)
 	}
 	for _, d := range w.Deployments {
-		d.count(w.podsOf(d.Meta), filter(filter(w.Pods, d.hasReleased), w.isEndpoint))
+		d.updateStatus(w.podsOf(d.Meta), filter(filter(w.Pods, d.hasReleased), w.isEndpoint))
 	}
 }
 
 // podsOf returns the pods of a Deployment or budget that are not terminating, oldest first.
 func (w *workloads) podsOf(creator meta) []*pod {
-	return filter(w.Pods, func(p *pod) bool { return p.Lab.Creator == creator.UID && !p.terminating() })
+	return filter(w.Pods, func(p *pod) bool { return p.Lab.Creator == creator.UID && !p.isTerminating() })
 }
 
 // addPod adds a pod with Kubernetes' defaults. No pod finishes here, so a pod may be created as finished.
@@ -112,7 +112,7 @@ func (w *workloads) addPod(p *pod, now time.Time) {
 	if len(p.Spec.Containers) == 0 {
 		p.Spec.Containers = []container{{Name: "main"}}
 	}
-	if !p.finished() {
+	if !p.isFinished() {
 		p.Status = podStatus{Phase: phasePending}
 	}
 

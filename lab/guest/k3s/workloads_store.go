@@ -73,8 +73,8 @@ func (s *server) cluster(ctx context.Context) (cluster, error) {
 	}
 	volumes, err := s.store().localVolumes(ctx)
 	now := time.Now().UTC()
-	stale := now.Sub(s.started) < s.grace() || s.outage.recent(now, s.lateBeat())
-	return cluster{now: now, nodes: nodes, volumes: volumes, coreDNS: !s.disabled("coredns"), leasesStale: stale}, err
+	stale := now.Sub(s.started) < s.nodeGracePeriod() || s.outage.isRecent(now, s.lateBeat())
+	return cluster{now: now, nodes: nodes, volumes: volumes, coreDNS: !s.isAddonDisabled("coredns"), leasesStale: stale}, err
 }
 
 // changeWorkloads reconciles the workloads before and after a change, and stores them. change may run several times.
@@ -124,7 +124,7 @@ func (s *server) runDeployments(ctx context.Context) {
 			continue
 		}
 
-		attempt, cancel := context.WithTimeout(ctx, s.grace())
+		attempt, cancel := context.WithTimeout(ctx, s.nodeGracePeriod())
 		_, _ = s.currentWorkloads(attempt) // the next tick tries again
 		cancel()
 	}

@@ -15,7 +15,7 @@ type shop struct {
 	app *deployment
 }
 
-func parsed[T any](t *testing.T, text string) T {
+func mustDecode[T any](t *testing.T, text string) T {
 	t.Helper()
 	v, err := decode[T]([]byte(text))
 	if err != nil {
@@ -31,24 +31,24 @@ func newShop(t *testing.T) *shop {
 		n.Status.Conditions = []condition{{Type: "Ready", Status: "True"}}
 		s.nodes = append(s.nodes, n)
 	}
-	s.app = parsed[*deployment](t, `{"metadata":{"name":"shop"},"spec":{"replicas":2,"template":{"spec":{
+	s.app = mustDecode[*deployment](t, `{"metadata":{"name":"shop"},"spec":{"replicas":2,"template":{"spec":{
 		"nodeSelector":{"os":"linux"},"tolerations":[{"key":"mild"}],"volumes":[{"persistentVolumeClaim":{"claimName":"data"}}],
 		"containers":[{"readinessProbe":{"initialDelaySeconds":10},"lifecycle":{"preStop":{"sleep":{"seconds":5}}}}]}}}}`)
 	s.addDeployment(s.app, s.now)
-	s.after(0, "a:Running b:Running")
-	s.after(10, "a:Ready b:Ready")
+	s.wantAfterSeconds(0, "a:Running b:Running")
+	s.wantAfterSeconds(10, "a:Ready b:Ready")
 	return s
 }
 
-// after lets seconds pass, and expects the Node and the state of each pod.
-func (s *shop) after(elapsed int, want string) {
+// wantAfterSeconds lets seconds pass, and expects the Node and the state of each pod.
+func (s *shop) wantAfterSeconds(elapsed int, want string) {
 	s.t.Helper()
 	s.now = s.now.Add(seconds(elapsed))
 	s.reconcile(s.cluster)
 	var states []string
 	for _, p := range s.Pods {
 		state := podCells(p)[2]
-		if p.ready() && !p.terminating() {
+		if p.isReady() && !p.isTerminating() {
 			state = "Ready"
 		}
 		states = append(states, p.Spec.Node+":"+state)
@@ -58,8 +58,8 @@ func (s *shop) after(elapsed int, want string) {
 	}
 }
 
-// evicts expects that HTTP status for the eviction of a pod.
-func (s *shop) evicts(index, want int) {
+// wantEvictionStatus expects that HTTP status for the eviction of a pod.
+func (s *shop) wantEvictionStatus(index, want int) {
 	s.t.Helper()
 	s.reconcile(s.cluster)
 	err := s.evict(eviction{Meta: s.Pods[index].Meta}, s.now)
@@ -79,22 +79,22 @@ func (s *shop) lowestWas(want string) {
 }
 
 func (s *shop) protect(spec string) {
-	s.addBudget(parsed[*budget](s.t, `{"metadata":{"name":"web"},"spec":{`+spec+`}}`), s.now)
+	s.addBudget(mustDecode[*budget](s.t, `{"metadata":{"name":"web"},"spec":{`+spec+`}}`), s.now)
 }
 
-func TestABudgetOpensWhenTheSuccessorIsReady(t *testing.T) {
+func TestBudgetAllowsEvictionWhenTheReplacementPodIsReady(t *testing.T) {
 	for _, limit := range []string{`"minAvailable":1`, `"minAvailable":"40%"`, `"maxUnavailable":1`} {
 		t.Run(limit, func(t *testing.T) {
 			s := newShop(t)
 			s.protect(`"selector":{},` + limit)
-			s.evicts(0, http.StatusCreated)
-			s.evicts(0, http.StatusCreated) // terminating
-			s.after(4, "a:Terminating b:Ready a:Running")
-			s.after(1, "b:Ready a:Running")
-			s.evicts(1, http.StatusCreated) // not Ready, and the budget is met
-			s.evicts(0, http.StatusTooManyRequests)
-			s.after(10, "b:Ready a:Ready")
-			s.evicts(0, http.StatusCreated)
+			s.wantEvictionStatus(0, http.StatusCreated)
+			s.wantEvictionStatus(0, http.StatusCreated) // terminating
+			s.wantAfterSeconds(4, "a:Terminating b:Ready a:Running")
+			s.wantAfterSeconds(1, "b:Ready a:Running")
+			s.wantEvictionStatus(1, http.StatusCreated) // not Ready, and the budget is met
+			s.wantEvictionStatus(0, http.StatusTooManyRequests)
+			s.wantAfterSeconds(10, "b:Ready a:Ready")
+			s.wantEvictionStatus(0, http.StatusCreated)
 			s.lowestWas("1")
 		})
 	}
@@ -106,24 +106,24 @@ func TestOnlyAPodThatDoesNotRunGetsPastTwoBudgets(t *testing.T) {
 	s.protect(`"selector":{},"maxUnavailable":1`)
 	s.addPod(&pod{Meta: meta{Name: "pending"}}, s.now)
 	s.addPod(&pod{Meta: meta{Name: "job"}, Spec: podSpec{Node: "a"}, Status: podStatus{Phase: "Succeeded"}}, s.now)
-	s.after(60, "a:Ready b:Ready :Pending a:Succeeded")
-	s.evicts(0, http.StatusInternalServerError)
-	s.evicts(3, http.StatusCreated)
-	s.evicts(2, http.StatusCreated)
-	s.after(0, "a:Ready b:Ready")
+	s.wantAfterSeconds(60, "a:Ready b:Ready :Pending a:Succeeded")
+	s.wantEvictionStatus(0, http.StatusInternalServerError)
+	s.wantEvictionStatus(3, http.StatusCreated)
+	s.wantEvictionStatus(2, http.StatusCreated)
+	s.wantAfterSeconds(0, "a:Ready b:Ready")
 }
 
 func TestBudgetWithoutASelectorBlocksEveryNode(t *testing.T) {
 	s := newShop(t)
 	s.protect(`"minAvailable":1`)
-	s.after(0, "a:Ready b:Ready a:Ready b:Ready")
-	s.evicts(3, http.StatusTooManyRequests)
+	s.wantAfterSeconds(0, "a:Ready b:Ready a:Ready b:Ready")
+	s.wantEvictionStatus(3, http.StatusTooManyRequests)
 	s.Budgets = nil
-	s.after(0, "a:Ready b:Ready")
+	s.wantAfterSeconds(0, "a:Ready b:Ready")
 }
 
 func TestReplacementPodIsPendingUntilANodeIsSchedulable(t *testing.T) {
-	onlyOnA := parsed[[]localVolume](t, `[{"spec":{"claimRef":{"name":"data"},
+	onlyOnA := mustDecode[[]localVolume](t, `[{"spec":{"claimRef":{"name":"data"},
 		"nodeAffinity":{"required":{"nodeSelectorTerms":[{"matchExpressions":[{"key":"name","operator":"In","values":["a"]}]}]}}}}]`)
 	for reason, closeB := range map[string]func(*shop){
 		"untolerated taint": func(s *shop) { s.nodes[1].Spec.Taints = []taint{{Key: "gpu", Effect: "NoSchedule"}} },
@@ -136,14 +136,14 @@ func TestReplacementPodIsPendingUntilANodeIsSchedulable(t *testing.T) {
 			s.nodes[0].Spec.Unschedulable = true
 			s.nodes[0].Spec.Taints = []taint{{Key: "mild", Effect: "NoSchedule"}}
 
-			s.evicts(0, http.StatusCreated)
-			s.after(5, "b:Ready :Pending")
+			s.wantEvictionStatus(0, http.StatusCreated)
+			s.wantAfterSeconds(5, "b:Ready :Pending")
 			if c := s.Pods[1].Status.Conditions[0]; c.Reason != "Unschedulable" || !strings.Contains(c.Message, reason) {
 				t.Errorf("condition = %+v, want Unschedulable because of %q", c, reason)
 			}
 
 			s.nodes[0].Spec.Unschedulable = false
-			s.after(0, "b:Ready a:Running")
+			s.wantAfterSeconds(0, "b:Ready a:Running")
 		})
 	}
 }
@@ -151,34 +151,34 @@ func TestReplacementPodIsPendingUntilANodeIsSchedulable(t *testing.T) {
 func TestOnlyNewPodsCrash(t *testing.T) {
 	s := newShop(t)
 	s.app.annotate(annoCrash, "true")
-	s.evicts(0, http.StatusCreated)
-	s.after(5, "b:Ready a:CrashLoopBackOff")
+	s.wantEvictionStatus(0, http.StatusCreated)
+	s.wantAfterSeconds(5, "b:Ready a:CrashLoopBackOff")
 	s.app.annotate(annoCrash, "")
-	s.after(60, "b:Ready a:Running")
-	s.after(10, "b:Ready a:Ready")
+	s.wantAfterSeconds(60, "b:Ready a:Running")
+	s.wantAfterSeconds(10, "b:Ready a:Ready")
 }
 
-func TestTheGracePeriodCutsThePauseShort(t *testing.T) {
+func TestGracePeriodCutsThePauseShort(t *testing.T) {
 	s := newShop(t)
 	s.Pods[1].Spec.GraceSeconds = new(2)
 	*s.app.Spec.Replicas = 1
-	s.after(0, "a:Ready b:Terminating")
-	s.after(2, "a:Ready")
+	s.wantAfterSeconds(0, "a:Ready b:Terminating")
+	s.wantAfterSeconds(2, "a:Ready")
 }
 
 func TestPodsFollowTheirNode(t *testing.T) {
 	s := newShop(t)
 	s.nodes[0].Status.Conditions = nil
 	s.leasesStale = true
-	s.after(0, "a:Ready b:Ready")
+	s.wantAfterSeconds(0, "a:Ready b:Ready")
 	s.lowestWas("2")
 	s.leasesStale = false
-	s.after(0, "a:Running b:Ready")
-	s.evicts(0, http.StatusCreated)
-	s.after(60, "a:Terminating b:Ready b:Running")
+	s.wantAfterSeconds(0, "a:Running b:Ready")
+	s.wantEvictionStatus(0, http.StatusCreated)
+	s.wantAfterSeconds(60, "a:Terminating b:Ready b:Running")
 	s.nodes = s.nodes[1:]
-	s.after(10, "b:Ready b:Ready")
+	s.wantAfterSeconds(10, "b:Ready b:Ready")
 	s.nodes[0].Status.Info.BootID = "next"
-	s.after(0, "b:Running b:Running")
+	s.wantAfterSeconds(0, "b:Running b:Running")
 	s.lowestWas("0")
 }

@@ -39,12 +39,12 @@ type process struct {
 	mu       sync.Mutex
 	done     bool
 	code     int
-	out, err limited
+	out, err limitedBuffer
 	capture  bool
 }
 
-// limited keeps the beginning of what is written to it.
-type limited struct {
+// limitedBuffer keeps the beginning of what is written to it.
+type limitedBuffer struct {
 	limit int // bytes
 	mu    sync.Mutex
 	b     bytes.Buffer
@@ -52,7 +52,7 @@ type limited struct {
 }
 
 // Write implements io.Writer.
-func (l *limited) Write(p []byte) (int, error) {
+func (l *limitedBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := len(p)
@@ -75,7 +75,7 @@ type Error struct {
 	Desc  string `json:"desc"`
 }
 
-func generic(format string, a ...any) *Error {
+func genericError(format string, a ...any) *Error {
 	return &Error{"GenericError", fmt.Sprintf(format, a...)}
 }
 
@@ -124,13 +124,13 @@ func (a *Agent) Serve(ctx context.Context, rw io.ReadWriter) error {
 			}
 		}
 		if err != nil {
-			return ended(ctx, err)
+			return ignoreChannelEnd(ctx, err)
 		}
 	}
 }
 
-// ended tells the channel's end from a failure.
-func ended(ctx context.Context, err error) error {
+// ignoreChannelEnd tells the channel's end from a failure.
+func ignoreChannelEnd(ctx context.Context, err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) || errors.Is(err, net.ErrClosed) || ctx.Err() != nil {
 		err = nil
 	}
@@ -190,7 +190,7 @@ func (a *Agent) execute(ctx context.Context, name string, raw json.RawMessage) (
 	}
 	if len(raw) > 0 {
 		if err := json.Unmarshal(raw, &args); err != nil {
-			return nil, generic("Invalid parameter type"), false
+			return nil, genericError("Invalid parameter type"), false
 		}
 	}
 
@@ -243,7 +243,7 @@ func (a *Agent) execute(ctx context.Context, name string, raw json.RawMessage) (
 		case "reboot":
 			a.o.Shutdown(system.Reboot)
 		default:
-			return nil, generic("Invalid parameter 'mode'"), false
+			return nil, genericError("Invalid parameter 'mode'"), false
 		}
 		return nil, nil, true
 	case "guest-exec":
@@ -315,19 +315,19 @@ func (a *Agent) exec(ctx context.Context, path string, argv, env []string, input
 		if errors.Is(err, fs.ErrPermission) {
 			why = "Permission denied"
 		}
-		return nil, generic("Failed to execute child process “%s” (%s)", path, why)
+		return nil, genericError("Failed to execute child process “%s” (%s)", path, why)
 	}
 
 	in, err := base64.StdEncoding.DecodeString(input)
 	if err != nil {
-		return nil, generic("Invalid parameter 'input-data'")
+		return nil, genericError("Invalid parameter 'input-data'")
 	}
 	limit := a.o.Settings().AgentOutputBytes
-	pr := &process{capture: capture == true || capture == "separated", out: limited{limit: limit}, err: limited{limit: limit}}
+	pr := &process{capture: capture == true || capture == "separated", out: limitedBuffer{limit: limit}, err: limitedBuffer{limit: limit}}
 	switch capture {
 	case nil, false, true, "none", "separated":
 	default:
-		return nil, generic("hl-lab does not simulate capture-output %v", capture)
+		return nil, genericError("hl-lab does not simulate capture-output %v", capture)
 	}
 	p.Stdin, p.Stdout, p.Stderr = bytes.NewReader(in), &pr.out, &pr.err
 
@@ -351,7 +351,7 @@ func (a *Agent) status(pid int) (any, *Error) {
 	defer a.mu.Unlock()
 	p := a.procs[pid]
 	if p == nil {
-		return nil, generic("Invalid parameter 'pid'")
+		return nil, genericError("Invalid parameter 'pid'")
 	}
 
 	p.mu.Lock()
@@ -363,7 +363,7 @@ func (a *Agent) status(pid int) (any, *Error) {
 	delete(a.procs, pid)
 	out := map[string]any{"exited": true, "exitcode": p.code}
 	if p.capture {
-		for name, l := range map[string]*limited{"out": &p.out, "err": &p.err} {
+		for name, l := range map[string]*limitedBuffer{"out": &p.out, "err": &p.err} {
 			if l.b.Len() > 0 {
 				out[name+"-data"] = base64.StdEncoding.EncodeToString(l.b.Bytes())
 				out[name+"-truncated"] = l.cut
@@ -384,7 +384,7 @@ func (a *Agent) file(name, path, mode string, handle, count int, data string) (a
 		}
 		flag, ok := flags[mode]
 		if !ok {
-			return nil, generic("invalid file open mode '%s'", mode)
+			return nil, genericError("invalid file open mode '%s'", mode)
 		}
 
 		f, err := a.o.FS().OpenFile(path, flag, 0o600)
@@ -393,7 +393,7 @@ func (a *Agent) file(name, path, mode string, handle, count int, data string) (a
 			if errors.Is(err, fs.ErrNotExist) {
 				why = "No such file or directory"
 			}
-			return nil, generic("failed to open file '%s' (mode: '%s'): %s", path, mode, why)
+			return nil, genericError("failed to open file '%s' (mode: '%s'): %s", path, mode, why)
 		}
 		a.next++
 		a.files[a.next] = f
@@ -402,13 +402,13 @@ func (a *Agent) file(name, path, mode string, handle, count int, data string) (a
 
 	f := a.files[handle]
 	if f == nil {
-		return nil, generic("handle '%d' has not been found", handle)
+		return nil, genericError("handle '%d' has not been found", handle)
 	}
 	switch name {
 	case "guest-file-close":
 		delete(a.files, handle)
 		if err := f.Close(); err != nil {
-			return nil, generic("%v", err)
+			return nil, genericError("%v", err)
 		}
 		return empty{}, nil
 	case "guest-file-flush":
@@ -416,11 +416,11 @@ func (a *Agent) file(name, path, mode string, handle, count int, data string) (a
 	case "guest-file-write":
 		b, err := base64.StdEncoding.DecodeString(data)
 		if err != nil {
-			return nil, generic("Invalid parameter 'buf-b64'")
+			return nil, genericError("Invalid parameter 'buf-b64'")
 		}
 		n, err := f.Write(b)
 		if err != nil {
-			return nil, generic("failed to write to file: %v", err)
+			return nil, genericError("failed to write to file: %v", err)
 		}
 		return map[string]any{"count": n, "eof": false}, nil
 	}
@@ -431,7 +431,7 @@ func (a *Agent) file(name, path, mode string, handle, count int, data string) (a
 	b := make([]byte, min(count, 48<<20))
 	n, err := io.ReadFull(f, b)
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
-		return nil, generic("failed to read file: %v", err)
+		return nil, genericError("failed to read file: %v", err)
 	}
 	return map[string]any{"count": n, "buf-b64": base64.StdEncoding.EncodeToString(b[:n]), "eof": err != nil}, nil
 }

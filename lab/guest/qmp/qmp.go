@@ -69,7 +69,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 			}
 			return err
 		}
-		s.client(ctx, conn)
+		s.serveClient(ctx, conn)
 	}
 }
 
@@ -100,7 +100,7 @@ func (s *Server) writeLocked(v any) {
 	_, _ = s.conn.Write(append(b, "\r\n"...))
 }
 
-func (s *Server) client(ctx context.Context, conn net.Conn) {
+func (s *Server) serveClient(ctx context.Context, conn net.Conn) {
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()

@@ -54,7 +54,7 @@ func mkdir(_ context.Context, c *Call, o options) int {
 			err = c.FS().Mkdir(c.Abs(d), mode)
 		}
 		if err != nil {
-			code = c.Fail("cannot create directory '%s': %s", d, why(err))
+			code = c.Fail("cannot create directory '%s': %s", d, errorText(err))
 		}
 	}
 	return code
@@ -72,7 +72,7 @@ func rmdir(_ context.Context, c *Call) int {
 			err = c.FS().Remove(c.Abs(d))
 		}
 		if err != nil {
-			code = c.Fail("failed to remove '%s': %s", d, why(err))
+			code = c.Fail("failed to remove '%s': %s", d, errorText(err))
 		}
 	}
 	return code
@@ -100,14 +100,14 @@ func rm(_ context.Context, c *Call, o options) int {
 			err = c.FS().Remove(at)
 		}
 		if err != nil {
-			code = c.Fail("cannot remove '%s': %s", n, why(err))
+			code = c.Fail("cannot remove '%s': %s", n, errorText(err))
 		}
 	}
 	return code
 }
 
-// target is where something named from lands when moved or copied to to.
-func (c *Call) target(from, to string) string {
+// targetPath is where something named from lands when moved or copied to to.
+func (c *Call) targetPath(from, to string) string {
 	if fi, err := c.FS().Stat(c.Abs(to)); err == nil && fi.IsDir() {
 		return path.Join(c.Abs(to), path.Base(from))
 	}
@@ -125,7 +125,7 @@ func mv(_ context.Context, c *Call, o options) int {
 	code := 0
 	to := o.args[len(o.args)-1]
 	for _, from := range o.args[:len(o.args)-1] {
-		dst := c.target(from, to)
+		dst := c.targetPath(from, to)
 		if o.has("T") {
 			dst = c.Abs(to)
 		}
@@ -133,7 +133,7 @@ func mv(_ context.Context, c *Call, o options) int {
 			continue
 		}
 		if err := c.FS().Rename(c.Abs(from), dst); err != nil {
-			code = c.Fail("cannot move '%s' to '%s': %s", from, to, why(err))
+			code = c.Fail("cannot move '%s' to '%s': %s", from, to, errorText(err))
 		}
 	}
 	return code
@@ -153,12 +153,12 @@ func cp(_ context.Context, c *Call) int {
 	code := 0
 	to := o.args[len(o.args)-1]
 	for _, from := range o.args[:len(o.args)-1] {
-		dst := c.target(from, to)
+		dst := c.targetPath(from, to)
 		if o.has("T") {
 			dst = c.Abs(to)
 		}
 		if err := c.copy(o, c.Abs(from), dst); err != nil {
-			code = c.Fail("cannot copy '%s' to '%s': %s", from, to, why(err))
+			code = c.Fail("cannot copy '%s' to '%s': %s", from, to, errorText(err))
 		}
 	}
 	return code
@@ -250,7 +250,7 @@ func ln(_ context.Context, c *Call, o options) int {
 	if o.has("f", "force") {
 		if fi, err := c.FS().Lstat(dst); err == nil && !fi.IsDir() {
 			if err := c.FS().Remove(dst); err != nil {
-				return c.Fail("cannot remove '%s': %s", to, why(err))
+				return c.Fail("cannot remove '%s': %s", to, errorText(err))
 			}
 		}
 	}
@@ -261,7 +261,7 @@ func ln(_ context.Context, c *Call, o options) int {
 		err = c.FS().Link(c.Abs(from), dst)
 	}
 	if err != nil {
-		return c.Fail("failed to create link '%s': %s", to, why(err))
+		return c.Fail("failed to create link '%s': %s", to, errorText(err))
 	}
 	return 0
 }
@@ -279,7 +279,7 @@ func touch(_ context.Context, c *Call, o options) int {
 			err = c.FS().Chtimes(c.Abs(n), time.Now())
 		}
 		if err != nil {
-			code = c.Fail("cannot touch '%s': %s", n, why(err))
+			code = c.Fail("cannot touch '%s': %s", n, errorText(err))
 		}
 	}
 	return code
@@ -317,7 +317,7 @@ func mktemp(_ context.Context, c *Call, o options) int {
 		err = c.FS().WriteFile(at, nil, 0o600)
 	}
 	if err != nil {
-		return c.Fail("failed to create file via template '%s': %s", templ, why(err))
+		return c.Fail("failed to create file via template '%s': %s", templ, errorText(err))
 	}
 	c.Printf("%s\n", at)
 	return 0
@@ -328,7 +328,7 @@ func install(_ context.Context, c *Call, o options) int {
 	if err != nil {
 		return c.Fail("invalid mode")
 	}
-	uid, gid, err := c.owner(o.get("", "o", "owner") + ":" + o.get("", "g", "group"))
+	uid, gid, err := c.parseOwner(o.get("", "o", "owner") + ":" + o.get("", "g", "group"))
 	if err != nil {
 		return c.Fail("%v", err)
 	}
@@ -349,7 +349,7 @@ func install(_ context.Context, c *Call, o options) int {
 				err = finish(c.Abs(d))
 			}
 			if err != nil {
-				return c.Fail("cannot create directory '%s': %s", d, why(err))
+				return c.Fail("cannot create directory '%s': %s", d, errorText(err))
 			}
 		}
 		return 0
@@ -360,16 +360,16 @@ func install(_ context.Context, c *Call, o options) int {
 	}
 	to := o.args[len(o.args)-1]
 	for _, from := range o.args[:len(o.args)-1] {
-		dst := c.target(from, to)
+		dst := c.targetPath(from, to)
 		if o.has("D") {
 			if err := c.FS().MkdirAll(path.Dir(dst), 0o755); err != nil {
-				return c.Fail("cannot create directory: %s", why(err))
+				return c.Fail("cannot create directory: %s", errorText(err))
 			}
 		}
 
 		r, err := c.Open(from, os.O_RDONLY)
 		if err != nil {
-			return c.Fail("cannot stat '%s': %s", from, why(err))
+			return c.Fail("cannot stat '%s': %s", from, errorText(err))
 		}
 		b, err := io.ReadAll(r)
 		r.Close()
@@ -381,7 +381,7 @@ func install(_ context.Context, c *Call, o options) int {
 			err = finish(dst)
 		}
 		if err != nil {
-			return c.Fail("cannot create regular file '%s': %s", to, why(err))
+			return c.Fail("cannot create regular file '%s': %s", to, errorText(err))
 		}
 	}
 	return 0
@@ -409,7 +409,7 @@ func readlink(_ context.Context, c *Call, o options) int {
 		if err != nil {
 			code = 1
 			if c.Name() == "realpath" {
-				c.Fail("%s: %s", n, why(err))
+				c.Fail("%s: %s", n, errorText(err))
 			}
 			continue
 		}
@@ -432,7 +432,7 @@ func truncate(_ context.Context, c *Call, o options) int {
 	}
 	for _, n := range o.args {
 		if err := c.FS().WriteFile(c.Abs(n), nil, 0o644); err != nil {
-			return c.Fail("cannot open '%s' for writing: %s", n, why(err))
+			return c.Fail("cannot open '%s' for writing: %s", n, errorText(err))
 		}
 	}
 	return 0
@@ -457,17 +457,17 @@ func dd(ctx context.Context, c *Call) int {
 
 	r, err := c.Open(in, os.O_RDONLY)
 	if err != nil {
-		return c.Fail("failed to open '%s': %s", in, why(err))
+		return c.Fail("failed to open '%s': %s", in, errorText(err))
 	}
 	defer r.Close()
 	w, err := c.Open(out, os.O_WRONLY|os.O_CREATE|os.O_TRUNC)
 	if err != nil {
-		return c.Fail("failed to open '%s': %s", out, why(err))
+		return c.Fail("failed to open '%s': %s", out, errorText(err))
 	}
 	defer w.Close()
 
 	if _, err := io.Copy(w, &untilDone{ctx: ctx, r: r}); err != nil {
-		return c.Fail("%s", why(err))
+		return c.Fail("%s", errorText(err))
 	}
 	return 0
 }

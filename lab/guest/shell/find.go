@@ -101,7 +101,7 @@ func find(ctx context.Context, c *Call) int {
 	visit = func(name string, depth int) {
 		fi, err := c.FS().Lstat(c.Abs(name))
 		if err != nil {
-			code = c.Fail("'%s': %s", name, why(err))
+			code = c.Fail("'%s': %s", name, errorText(err))
 			return
 		}
 
@@ -112,13 +112,13 @@ func find(ctx context.Context, c *Call) int {
 		case s.command != nil:
 			found = append(found, name)
 		default:
-			c.Printf("%s", c.describe(s.format, name, fi))
+			c.Printf("%s", c.formatPrintf(s.format, name, fi))
 		}
 
 		if fi.IsDir() && depth < s.maxDepth {
 			entries, err := c.FS().ReadDir(c.Abs(name))
 			if err != nil {
-				code = c.Fail("'%s': %s", name, why(err))
+				code = c.Fail("'%s': %s", name, errorText(err))
 			}
 			for _, e := range entries {
 				visit(strings.TrimSuffix(name, "/")+"/"+e.Name(), depth+1)
@@ -126,7 +126,7 @@ func find(ctx context.Context, c *Call) int {
 		}
 		if matches && s.deletes {
 			if err := c.FS().Remove(c.Abs(name)); err != nil {
-				code = c.Fail("cannot delete '%s': %s", name, why(err))
+				code = c.Fail("cannot delete '%s': %s", name, errorText(err))
 			}
 		}
 	}
@@ -140,9 +140,9 @@ func find(ctx context.Context, c *Call) int {
 	return code
 }
 
-// describe fills in a format of -printf.
-func (c *Call) describe(format, name string, fi *tree.Info) string {
+// formatPrintf fills in a format of -printf.
+func (c *Call) formatPrintf(format, name string, fi *tree.Info) string {
 	target, _ := c.FS().Readlink(c.Abs(name)) // empty for anything but a link
-	return strings.NewReplacer(`\n`, "\n", "%p", name, "%y", typeLetter(fi), "%m", octal(fi.Mode()), "%U", strconv.Itoa(fi.UID), "%G", strconv.Itoa(fi.GID),
+	return strings.NewReplacer(`\n`, "\n", "%p", name, "%y", typeLetter(fi), "%m", octalMode(fi.Mode()), "%U", strconv.Itoa(fi.UID), "%G", strconv.Itoa(fi.GID),
 		"%s", strconv.FormatInt(fi.Size(), 10), "%Ts", strconv.FormatInt(fi.ModTime().Unix(), 10), "%l", target).Replace(format)
 }

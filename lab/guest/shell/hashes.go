@@ -16,20 +16,20 @@ import (
 )
 
 var hashTools = map[string]Tool{
-	"sha256sum": sum(sha256.New),
-	"sha1sum":   sum(sha1.New),
-	"md5sum":    sum(md5.New),
+	"sha256sum": checksumTool(sha256.New),
+	"sha1sum":   checksumTool(sha1.New),
+	"md5sum":    checksumTool(md5.New),
 	"base64":    withOptions("d w: i decode wrap:", base64Tool),
 	"date":      withOptions("u I: d: utc iso-8601: date:", date),
 }
 
-func sum(algorithm func() hash.Hash) Tool {
+func checksumTool(algorithm func() hash.Hash) Tool {
 	return withOptions("c b t check status quiet", func(ctx context.Context, c *Call, o options) int {
 		if o.has("c", "check") {
 			return checkSums(ctx, c, o, algorithm)
 		}
 
-		return c.each(ctx, o.args, func(name string, r io.Reader) error {
+		return c.forEachInput(ctx, o.args, func(name string, r io.Reader) error {
 			h := algorithm()
 			if _, err := io.Copy(h, r); err != nil {
 				return err
@@ -41,7 +41,7 @@ func sum(algorithm func() hash.Hash) Tool {
 }
 
 func checkSums(ctx context.Context, c *Call, o options, algorithm func() hash.Hash) int {
-	lines, code := c.lines(ctx, o.args)
+	lines, code := c.readLines(ctx, o.args)
 	failed := 0
 	for _, l := range lines {
 		want, name, ok := strings.Cut(l, " ")
@@ -81,7 +81,7 @@ func base64Tool(ctx context.Context, c *Call, o options) int {
 		return c.Fail("invalid wrap size")
 	}
 
-	return c.each(ctx, o.args, func(_ string, r io.Reader) error {
+	return c.forEachInput(ctx, o.args, func(_ string, r io.Reader) error {
 		b, err := io.ReadAll(r)
 		if err != nil {
 			return err

@@ -18,9 +18,9 @@ import (
 // builtin. No guest can type it.
 const inner = "\x00hl-lab:"
 
-// call replaces the builtins that would look at the real machine or that the
+// rewriteCall replaces the builtins that would look at the real machine or that the
 // interpreter lacks.
-func (r *run) call(ctx context.Context, args []string) ([]string, error) {
+func (r *run) rewriteCall(ctx context.Context, args []string) ([]string, error) {
 	hc := interp.HandlerCtx(ctx)
 	for i := range args {
 		if strings.HasPrefix(args[i], inner) {
@@ -40,7 +40,7 @@ func (r *run) call(ctx context.Context, args []string) ([]string, error) {
 			fmt.Fprintf(hc.Stderr, "builtin: %s: not a shell builtin\n", args[1])
 			return []string{"false"}, nil
 		}
-		return r.call(ctx, args[1:])
+		return r.rewriteCall(ctx, args[1:])
 	case "command":
 		return r.command(ctx, args)
 	case ".", "source":
@@ -81,7 +81,7 @@ func (r *run) command(ctx context.Context, args []string) ([]string, error) {
 		return []string{"true"}, nil
 	}
 	if interp.IsBuiltin(rest[0]) && !r.isFunc(rest[0]) {
-		return r.call(ctx, rest)
+		return r.rewriteCall(ctx, rest)
 	}
 	return append([]string{"command", "--"}, rest...), nil
 }
@@ -111,7 +111,7 @@ func (r *run) source(hc interp.HandlerContext, args []string) ([]string, error) 
 
 	b, err := r.view().ReadFile(file)
 	if err != nil {
-		fmt.Fprintf(hc.Stderr, "sh: 1: .: cannot open %s: %s\n", name, why(err))
+		fmt.Fprintf(hc.Stderr, "sh: 1: .: cannot open %s: %s\n", name, errorText(err))
 		return []string{"exit", "2"}, nil
 	}
 	if _, err := r.parse(name, string(b)); err != nil {
@@ -154,8 +154,8 @@ func trap(args []string) []string {
 	return out
 }
 
-// inner answers the replaced builtins.
-func (r *run) inner(p Proc, name string, args []string) int {
+// runReplacedBuiltin answers the replaced builtins.
+func (r *run) runReplacedBuiltin(p Proc, name string, args []string) int {
 	word, _, _ := strings.Cut(name, " ")
 	switch word {
 	case "pwd":
@@ -165,7 +165,7 @@ func (r *run) inner(p Proc, name string, args []string) int {
 			case "-P":
 				real, err := r.view().Real(dir)
 				if err != nil {
-					fmt.Fprintf(p.Stderr, "pwd: %s\n", why(err))
+					fmt.Fprintf(p.Stderr, "pwd: %s\n", errorText(err))
 					return 1
 				}
 				dir = real
@@ -178,7 +178,7 @@ func (r *run) inner(p Proc, name string, args []string) int {
 		fmt.Fprintln(p.Stdout, dir)
 		return 0
 	case "command", "type":
-		return r.where(p, name, args)
+		return r.locateCommand(p, name, args)
 	case "umask":
 		if len(args) == 0 {
 			fmt.Fprintln(p.Stdout, "0022")
@@ -194,8 +194,8 @@ func (r *run) inner(p Proc, name string, args []string) int {
 	return 2
 }
 
-// where implements "command -v", "command -V" and "type".
-func (r *run) where(p Proc, name string, args []string) int {
+// locateCommand implements "command -v", "command -V" and "type".
+func (r *run) locateCommand(p Proc, name string, args []string) int {
 	code := 0
 	for _, a := range args {
 		what := a

@@ -38,7 +38,7 @@ func (c *Call) ownerNames(i *tree.Info) (user, group string) {
 	return user, group
 }
 
-func octal(m fs.FileMode) string {
+func octalMode(m fs.FileMode) string {
 	n := uint32(m.Perm())
 	if m&fs.ModeSticky != 0 {
 		n |= 0o1000
@@ -101,7 +101,7 @@ func ls(_ context.Context, c *Call, o options) int {
 			fi, err = c.FS().Lstat(c.Abs(n))
 		}
 		if err != nil {
-			c.Fail("cannot access '%s': %s", n, why(err))
+			c.Fail("cannot access '%s': %s", n, errorText(err))
 			code = 2
 			continue
 		}
@@ -118,7 +118,7 @@ func ls(_ context.Context, c *Call, o options) int {
 		}
 		es, err := c.FS().ReadDir(c.Abs(n))
 		if err != nil {
-			c.Fail("cannot open directory '%s': %s", n, why(err))
+			c.Fail("cannot open directory '%s': %s", n, errorText(err))
 			code = 2
 			continue
 		}
@@ -158,7 +158,7 @@ func stat(_ context.Context, c *Call, o options) int {
 		}
 		fi, err := get(c.Abs(n))
 		if err != nil {
-			code = c.Fail("cannot statx '%s': %s", n, why(err))
+			code = c.Fail("cannot statx '%s': %s", n, errorText(err))
 			continue
 		}
 
@@ -181,7 +181,7 @@ func stat(_ context.Context, c *Call, o options) int {
 			case 's':
 				return strconv.FormatInt(fi.Size(), 10)
 			case 'a':
-				return octal(fi.Mode())
+				return octalMode(fi.Mode())
 			case 'A':
 				return modeText(fi.Mode())
 			case 'u':
@@ -227,7 +227,7 @@ func du(_ context.Context, c *Call, o options) int {
 			return err
 		})
 		if err != nil {
-			code = c.Fail("cannot access '%s': %s", n, why(err))
+			code = c.Fail("cannot access '%s': %s", n, errorText(err))
 			continue
 		}
 

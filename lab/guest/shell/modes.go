@@ -112,7 +112,7 @@ func chmod(_ context.Context, c *Call) int {
 			return c.FS().Chmod(at, m)
 		})
 		if err != nil {
-			code = c.Fail("changing permissions of '%s': %s", n, why(err))
+			code = c.Fail("changing permissions of '%s': %s", n, errorText(err))
 		}
 	}
 	return code
@@ -143,8 +143,8 @@ func (c *Call) walk(at string, below bool, fn func(string) error) error {
 	return nil
 }
 
-// owner reads "user", "user:group", ":group"; -1 leaves one alone.
-func (c *Call) owner(s string) (uid, gid int, err error) {
+// parseOwner reads "user", "user:group", ":group"; -1 leaves one alone.
+func (c *Call) parseOwner(s string) (uid, gid int, err error) {
 	uid, gid = -1, -1
 	u, g, group := strings.Cut(s, ":")
 	if u != "" {
@@ -178,7 +178,7 @@ func chown(_ context.Context, c *Call, o options) int {
 	if len(o.args) < 2 {
 		return c.Fail("missing operand")
 	}
-	uid, gid, err := c.owner(o.args[0])
+	uid, gid, err := c.parseOwner(o.args[0])
 	if err != nil {
 		return c.Fail("%v", err)
 	}
@@ -187,7 +187,7 @@ func chown(_ context.Context, c *Call, o options) int {
 	for _, n := range o.args[1:] {
 		err := c.walk(c.Abs(n), o.has("R", "recursive"), func(at string) error { return c.FS().Chown(at, uid, gid) })
 		if err != nil {
-			code = c.Fail("changing ownership of '%s': %s", n, why(err))
+			code = c.Fail("changing ownership of '%s': %s", n, errorText(err))
 		}
 	}
 	return code

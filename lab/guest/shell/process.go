@@ -17,7 +17,7 @@ var processTools = map[string]Tool{
 	"sync":  func(context.Context, *Call) int { return 0 },
 	"sh":    sh, "bash": sh, "dash": sh, "env": env, "printenv": printenv, "sleep": sleep, "timeout": timeout,
 	"id": withOptions("u g n G r", id), "whoami": whoami, "echo": echo, "printf": asBuiltin("printf"), "test": asBuiltin("test"), "[": asBuiltin("["),
-	"flock": flock, "nohup": prefix, "nice": prefix, "setsid": prefix, "exec": prefix, "which": which, "pwd": pwd, "kill": kill,
+	"flock": flock, "nohup": runRemainingArgs, "nice": runRemainingArgs, "setsid": runRemainingArgs, "exec": runRemainingArgs, "which": which, "pwd": pwd, "kill": kill,
 	"logger": func(context.Context, *Call) int { return 0 },
 }
 
@@ -87,7 +87,7 @@ func sh(ctx context.Context, c *Call) int {
 
 	b, err := c.FS().ReadFile(c.Abs(args[0]))
 	if err != nil {
-		c.Fail("0: cannot open %s: %s", args[0], why(err))
+		c.Fail("0: cannot open %s: %s", args[0], errorText(err))
 		return 127
 	}
 	p.Args = args
@@ -142,8 +142,8 @@ func printenv(ctx context.Context, c *Call) int {
 	return code
 }
 
-// duration reads "1.5", "2s", "3m", "1h".
-func duration(s string) (time.Duration, error) {
+// parseDuration reads "1.5", "2s", "3m", "1h".
+func parseDuration(s string) (time.Duration, error) {
 	unit := time.Second
 	for suffix, length := range map[string]time.Duration{"s": time.Second, "m": time.Minute, "h": time.Hour, "d": 24 * time.Hour} {
 		if number, found := strings.CutSuffix(s, suffix); found {
@@ -167,7 +167,7 @@ func sleep(ctx context.Context, c *Call) int {
 
 	var d time.Duration
 	for _, a := range c.Argv[1:] {
-		one, err := duration(a)
+		one, err := parseDuration(a)
 		if err != nil && a != "infinity" {
 			return c.Fail("invalid time interval '%s'", a)
 		}
@@ -211,7 +211,7 @@ func timeout(ctx context.Context, c *Call) int {
 		c.Fail("missing operand")
 		return 125
 	}
-	d, err := duration(args[0])
+	d, err := parseDuration(args[0])
 	if err != nil {
 		c.Fail("invalid time interval '%s'", args[0])
 		return 125
@@ -272,7 +272,7 @@ func echo(_ context.Context, c *Call) int {
 		args = args[1:]
 		nl = ""
 	}
-	if tell(c.Stdout, strings.Join(args, " ")+nl) != nil {
+	if writeText(c.Stdout, strings.Join(args, " ")+nl) != nil {
 		return 141
 	}
 	return 0
@@ -280,8 +280,8 @@ func echo(_ context.Context, c *Call) int {
 
 func pwd(_ context.Context, c *Call) int { c.Printf("%s\n", c.Dir); return 0 }
 
-// prefix runs the rest of the arguments: nohup, nice, setsid.
-func prefix(ctx context.Context, c *Call) int {
+// runRemainingArgs runs the rest of the arguments: nohup, nice, setsid.
+func runRemainingArgs(ctx context.Context, c *Call) int {
 	args := c.Argv[1:]
 	for len(args) > 0 && strings.HasPrefix(args[0], "-") {
 		if args[0] == "-n" && len(args) > 1 {

@@ -46,7 +46,7 @@ func (s *Shell) Run(ctx context.Context, p Proc, script string, opts ...string) 
 		fmt.Fprintf(p.Stderr, "%v\n", err)
 		return 2
 	}
-	in, done, err := stdin(p.Stdin)
+	in, done, err := stdinFile(p.Stdin)
 	if err != nil {
 		fmt.Fprintf(p.Stderr, "%s: %v\n", name, err)
 		return 2
@@ -65,7 +65,7 @@ func (s *Shell) Run(ctx context.Context, p Proc, script string, opts ...string) 
 		func(r *interp.Runner) error { r.Dir = path.Clean("/" + p.Dir); return nil },
 		interp.StdIO(in, out, errs),
 		interp.Params(params...),
-		interp.CallHandler(run.call),
+		interp.CallHandler(run.rewriteCall),
 		interp.ExecHandlers(func(interp.ExecHandlerFunc) interp.ExecHandlerFunc { return run.exec }),
 		interp.OpenHandler(run.open),
 		interp.StatHandler(run.stat),
@@ -245,7 +245,7 @@ func (r *run) exec(ctx context.Context, args []string) error {
 	p := r.proc(interp.HandlerCtx(ctx))
 	var code int
 	if name, ok := strings.CutPrefix(args[0], inner); ok {
-		code = r.inner(p, name, args[1:])
+		code = r.runReplacedBuiltin(p, name, args[1:])
 	} else {
 		// PATH need not be exported to be searched.
 		if p.Env["PATH"] == "" {

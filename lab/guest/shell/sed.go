@@ -28,7 +28,7 @@ type sedAddress struct {
 	re   *regexp.Regexp
 }
 
-func (a *sedAddress) hit(n int, last bool, line string) bool {
+func (a *sedAddress) matches(n int, last bool, line string) bool {
 	switch {
 	case a.re != nil:
 		return a.re.MatchString(line)
@@ -38,16 +38,16 @@ func (a *sedAddress) hit(n int, last bool, line string) bool {
 	return a.line == n
 }
 
-func (s *sedCommand) hit(n int, last bool, line string) bool {
+func (s *sedCommand) matches(n int, last bool, line string) bool {
 	ok := true
 	switch {
 	case s.from == nil:
 	case s.to == nil:
-		ok = s.from.hit(n, last, line)
+		ok = s.from.matches(n, last, line)
 	case s.in:
-		s.in = !s.to.hit(n, last, line)
+		s.in = !s.to.matches(n, last, line)
 	default:
-		ok = s.from.hit(n, last, line)
+		ok = s.from.matches(n, last, line)
 		s.in = ok && (s.to.re != nil || s.to.last || s.to.line > n)
 	}
 	return ok != s.not
@@ -136,14 +136,14 @@ func parseSed(script string, extended bool) ([]*sedCommand, error) {
 				s = s[1:]
 			}
 
-			p, err := posix(pat, extended)
+			p, err := convertPOSIXRegexp(pat, extended)
 			if err != nil {
 				return nil, err
 			}
 			if c.re, err = regexp.Compile(ignore + p); err != nil {
 				return nil, err
 			}
-			c.with = replacement(with)
+			c.with = convertReplacement(with)
 		default:
 			return nil, fmt.Errorf("command %q", string(c.cmd))
 		}
@@ -167,7 +167,7 @@ func parseAddress(s string, extended bool) (*sedAddress, string, error) {
 		if !ok {
 			return nil, s, fmt.Errorf("unterminated address in %q", s)
 		}
-		p, err := posix(pat, extended)
+		p, err := convertPOSIXRegexp(pat, extended)
 		if err != nil {
 			return nil, s, err
 		}
@@ -184,8 +184,8 @@ func parseAddress(s string, extended bool) (*sedAddress, string, error) {
 	return nil, s, nil
 }
 
-// replacement turns & and \1 into Go's ${0} and ${1}.
-func replacement(s string) string {
+// convertReplacement turns & and \1 into Go's ${0} and ${1}.
+func convertReplacement(s string) string {
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {
 		switch {
@@ -228,9 +228,9 @@ func sed(ctx context.Context, c *Call, o options) int {
 	}
 	quiet := o.has("n", "quiet")
 	if !o.has("i", "in-place") {
-		lines, code := c.lines(ctx, o.args)
+		lines, code := c.readLines(ctx, o.args)
 		cmds, _ := parse()
-		tell(c.Stdout, edit(cmds, lines, quiet)) //nolint:errcheck // a closed pipe ends the pipeline
+		writeText(c.Stdout, applySedCommands(cmds, lines, quiet)) //nolint:errcheck // a closed pipe ends the pipeline
 		return code
 	}
 
@@ -238,27 +238,27 @@ func sed(ctx context.Context, c *Call, o options) int {
 	for _, name := range o.args {
 		b, err := c.FS().ReadFile(c.Abs(name))
 		if err != nil {
-			code = c.Fail("can't read %s: %s", name, why(err))
+			code = c.Fail("can't read %s: %s", name, errorText(err))
 			continue
 		}
 
 		var lines []string
 		_ = eachLine(strings.NewReader(string(b)), func(l string, _ bool) error { lines = append(lines, l); return nil })
 		cmds, _ := parse()
-		if err := c.FS().WriteFile(c.Abs(name), []byte(edit(cmds, lines, quiet)), 0o644); err != nil {
-			code = c.Fail("%s: %s", name, why(err))
+		if err := c.FS().WriteFile(c.Abs(name), []byte(applySedCommands(cmds, lines, quiet)), 0o644); err != nil {
+			code = c.Fail("%s: %s", name, errorText(err))
 		}
 	}
 	return code
 }
 
-func edit(cmds []*sedCommand, lines []string, quiet bool) string {
+func applySedCommands(cmds []*sedCommand, lines []string, quiet bool) string {
 	var b strings.Builder
 lines:
 	for i, line := range lines {
 		stop := false
 		for _, c := range cmds {
-			if !c.hit(i+1, i == len(lines)-1, line) {
+			if !c.matches(i+1, i == len(lines)-1, line) {
 				continue
 			}
 			switch c.cmd {
@@ -319,7 +319,7 @@ func awk(ctx context.Context, c *Call, o options) int {
 	}
 	var re *regexp.Regexp
 	if m[2] != "" {
-		p, err := posix(m[2], true)
+		p, err := convertPOSIXRegexp(m[2], true)
 		if err == nil {
 			re, err = regexp.Compile(p)
 		}
@@ -330,7 +330,7 @@ func awk(ctx context.Context, c *Call, o options) int {
 
 	nr, _ := strconv.Atoi(m[1])
 	n := 0
-	return c.each(ctx, o.args[1:], func(_ string, r io.Reader) error {
+	return c.forEachInput(ctx, o.args[1:], func(_ string, r io.Reader) error {
 		return eachLine(r, func(line string, _ bool) error {
 			n++
 			otherLine := nr > 0 && n != nr

@@ -163,8 +163,8 @@ func (c *Call) Refuse(what string) int {
 	return 2
 }
 
-// why gives an error's text as a C program would print it.
-func why(err error) string {
+// errorText gives an error's text as a C program would print it.
+func errorText(err error) string {
 	var pe *fs.PathError
 	if errors.As(err, &pe) {
 		err = pe.Err
@@ -229,7 +229,7 @@ func (s *Shell) Find(p Proc, name string) (string, error) {
 	v := s.Tree.As(p.User.UID, p.User.GID)
 	if strings.Contains(name, "/") {
 		file := abs(p.Dir, name)
-		return file, runnable(v, file)
+		return file, checkExecutable(v, file)
 	}
 	if name == "" {
 		return "", fs.ErrNotExist
@@ -238,7 +238,7 @@ func (s *Shell) Find(p Proc, name string) (string, error) {
 	err := fs.ErrNotExist
 	for dir := range strings.SplitSeq(p.Env["PATH"], ":") {
 		file := path.Join(abs(p.Dir, dir), name)
-		switch e := runnable(v, file); {
+		switch e := checkExecutable(v, file); {
 		case e == nil:
 			return file, nil
 		case errors.Is(e, fs.ErrPermission):
@@ -248,7 +248,7 @@ func (s *Shell) Find(p Proc, name string) (string, error) {
 	return "", err
 }
 
-func runnable(v *tree.View, file string) error {
+func checkExecutable(v *tree.View, file string) error {
 	fi, err := v.Stat(file)
 	if err != nil {
 		return err
@@ -280,7 +280,7 @@ func (s *Shell) Exec(ctx context.Context, p Proc, argv []string) int {
 
 	line, err := s.firstLine(file)
 	if err != nil {
-		fmt.Fprintf(p.Stderr, "sh: 1: %s: %s\n", argv[0], why(err))
+		fmt.Fprintf(p.Stderr, "sh: 1: %s: %s\n", argv[0], errorText(err))
 		return 126
 	}
 	bang, ok := strings.CutPrefix(line, "#!")
@@ -289,7 +289,7 @@ func (s *Shell) Exec(ctx context.Context, p Proc, argv []string) int {
 			fmt.Fprintf(p.Stderr, "sh: 1: %s: Exec format error\n", argv[0])
 			return 126
 		}
-		return s.script(ctx, p, file, argv)
+		return s.runScript(ctx, p, file, argv)
 	}
 
 	word, rest, _ := strings.Cut(strings.TrimSpace(bang), " ")
@@ -311,7 +311,7 @@ func (s *Shell) Exec(ctx context.Context, p Proc, argv []string) int {
 		}
 		switch path.Base(word) {
 		case "sh", "bash", "dash":
-			return s.script(ctx, p, file, argv, strings.Fields(rest)...)
+			return s.runScript(ctx, p, file, argv, strings.Fields(rest)...)
 		}
 	}
 	fmt.Fprintf(p.Stderr, "sh: 1: %s: %s: bad interpreter: No such file or directory\n", argv[0], word)
@@ -331,10 +331,10 @@ func (s *Shell) firstLine(file string) (string, error) {
 	return strings.TrimRight(line, "\n"), nil
 }
 
-func (s *Shell) script(ctx context.Context, p Proc, file string, argv []string, opts ...string) int {
+func (s *Shell) runScript(ctx context.Context, p Proc, file string, argv []string, opts ...string) int {
 	b, err := s.Tree.As(p.User.UID, p.User.GID).ReadFile(file)
 	if err != nil {
-		fmt.Fprintf(p.Stderr, "sh: 0: cannot open %s: %s\n", file, why(err))
+		fmt.Fprintf(p.Stderr, "sh: 0: cannot open %s: %s\n", file, errorText(err))
 		return 126
 	}
 	p.Args = slices.Clone(argv)

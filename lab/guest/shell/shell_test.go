@@ -172,7 +172,7 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-func TestAUserMayOnlyDoWhatModesAllow(t *testing.T) {
+func TestUserMayOnlyDoWhatModesAllow(t *testing.T) {
 	s := image(t, t.TempDir())
 	if out, code := runAs(Root, s, "umask 077; echo s > /etc/secret; chmod 600 /etc/secret; mkdir -m 700 /root/d", ""); code != 0 {
 		t.Fatalf("prepare the files: exit code %d, want 0: %s", code, out)
@@ -200,7 +200,7 @@ func TestAUserMayOnlyDoWhatModesAllow(t *testing.T) {
 
 // Whatever paths and links a script makes up, it reads and changes nothing
 // outside the tree, runs no real program and sees no real variable.
-func TestNothingOfTheRealMachineIsReached(t *testing.T) {
+func TestShellCannotReachTheRealMachine(t *testing.T) {
 	t.Setenv("HL_CANARY", "canary-in-the-environment")
 	dir := t.TempDir()
 	secret := filepath.Join(dir, "outside")
@@ -285,7 +285,7 @@ func TestRealProgramsDoNotRun(t *testing.T) {
 	}
 }
 
-func TestAKilledScriptEnds(t *testing.T) {
+func TestKilledScriptEnds(t *testing.T) {
 	s := image(t, t.TempDir())
 	for _, script := range []string{"sleep 1000", "cat", "while :; do :; done", "yes > /dev/null", "read x", "sleep 1000 & wait"} {
 		ctx, cancel := context.WithCancelCause(context.Background())

@@ -13,9 +13,9 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// stdin returns a reader as the file that the interpreter wants. For any other reader, a goroutine copies into a
+// stdinFile returns a reader as the file that the interpreter wants. For any other reader, a goroutine copies into a
 // socket. It ends when the reader does, or at its next write after done.
-func stdin(r io.Reader) (f *os.File, done func(), err error) {
+func stdinFile(r io.Reader) (f *os.File, done func(), err error) {
 	switch r := r.(type) {
 	case *os.File:
 		return r, func() {}, nil

@@ -37,9 +37,9 @@ func (c *Call) Open(name string, flag int) (io.ReadWriteCloser, error) {
 	return openFile(c.FS(), c.Stdin, c.Stdout, c.Stderr, c.Abs(name), flag, 0o644)
 }
 
-// each calls fn with every named file, or with standard input when there is
+// forEachInput calls fn with every named file, or with standard input when there is
 // none or it is "-". It gives 1 when one could not be read.
-func (c *Call) each(ctx context.Context, names []string, fn func(name string, r io.Reader) error) int {
+func (c *Call) forEachInput(ctx context.Context, names []string, fn func(name string, r io.Reader) error) int {
 	if len(names) == 0 {
 		names = []string{"-"}
 	}
@@ -58,7 +58,7 @@ func (c *Call) each(ctx context.Context, names []string, fn func(name string, r 
 			return fn(n, f)
 		}()
 		if err != nil && !errors.Is(err, errStop) {
-			code = c.Fail("%s: %s", n, why(err))
+			code = c.Fail("%s: %s", n, errorText(err))
 		}
 		if ctx.Err() != nil {
 			return Signal(ctx)
@@ -90,7 +90,7 @@ func eachLine(r io.Reader, fn func(line string, nl bool) error) error {
 
 func cat(ctx context.Context, c *Call, o options) int {
 	n := 0
-	return c.each(ctx, o.args, func(_ string, r io.Reader) error {
+	return c.forEachInput(ctx, o.args, func(_ string, r io.Reader) error {
 		if !o.has("n") {
 			_, err := io.Copy(c.Stdout, r)
 			return err
@@ -124,7 +124,7 @@ func head(ctx context.Context, c *Call) int {
 		return c.Refuse("this count")
 	}
 
-	return c.each(ctx, o.args, func(_ string, r io.Reader) error {
+	return c.forEachInput(ctx, o.args, func(_ string, r io.Reader) error {
 		if o.has("c", "bytes") {
 			_, err := io.CopyN(c.Stdout, r, int64(bytes))
 			if errors.Is(err, io.EOF) {
@@ -165,7 +165,7 @@ func tail(ctx context.Context, c *Call) int {
 		return c.Refuse("this count")
 	}
 
-	return c.each(ctx, o.args, func(_ string, r io.Reader) error {
+	return c.forEachInput(ctx, o.args, func(_ string, r io.Reader) error {
 		if o.has("c", "bytes") {
 			b, err := io.ReadAll(r)
 			if err != nil {
@@ -206,7 +206,7 @@ func tail(ctx context.Context, c *Call) int {
 
 func wc(ctx context.Context, c *Call, o options) int {
 	all := len(o.set) == 0
-	return c.each(ctx, o.args, func(name string, r io.Reader) error {
+	return c.forEachInput(ctx, o.args, func(name string, r io.Reader) error {
 		b, err := io.ReadAll(r)
 		if err != nil {
 			return err
@@ -241,7 +241,7 @@ func tee(ctx context.Context, c *Call, o options) int {
 	for _, n := range o.args {
 		f, err := c.Open(n, mode)
 		if err != nil {
-			code = c.Fail("%s: %s", n, why(err))
+			code = c.Fail("%s: %s", n, errorText(err))
 			continue
 		}
 		defer f.Close()
@@ -249,13 +249,13 @@ func tee(ctx context.Context, c *Call, o options) int {
 	}
 
 	if _, err := io.Copy(io.MultiWriter(outs...), c.In(ctx)); err != nil {
-		return c.Fail("%s", why(err))
+		return c.Fail("%s", errorText(err))
 	}
 	return code
 }
 
-// ranges parses cut's lists: 1,3-5,7-.
-func ranges(s string) (func(int) bool, error) {
+// parseCutRanges parses cut's lists: 1,3-5,7-.
+func parseCutRanges(s string) (func(int) bool, error) {
 	type span struct{ a, b int }
 	var spans []span
 	for part := range strings.SplitSeq(s, ",") {
@@ -284,13 +284,13 @@ func ranges(s string) (func(int) bool, error) {
 
 func cut(ctx context.Context, c *Call, o options) int {
 	fields := o.get("", "f", "fields")
-	in, err := ranges(o.get(fields, "c", "b", "characters"))
+	in, err := parseCutRanges(o.get(fields, "c", "b", "characters"))
 	if err != nil {
 		return c.Fail("invalid list")
 	}
 
 	d := o.get("\t", "d", "delimiter")
-	return c.each(ctx, o.args, func(_ string, r io.Reader) error {
+	return c.forEachInput(ctx, o.args, func(_ string, r io.Reader) error {
 		return eachLine(r, func(line string, _ bool) error {
 			if fields == "" {
 				var b strings.Builder
@@ -323,8 +323,8 @@ func cut(ctx context.Context, c *Call, o options) int {
 	})
 }
 
-// tell writes a text; an error is a closed pipe.
-func tell(w io.Writer, s string) error { _, err := io.WriteString(w, s); return err }
+// writeText writes a text; an error is a closed pipe.
+func writeText(w io.Writer, s string) error { _, err := io.WriteString(w, s); return err }
 
 func yes(ctx context.Context, c *Call) int {
 	text := "y"
@@ -332,7 +332,7 @@ func yes(ctx context.Context, c *Call) int {
 		text = strings.Join(c.Argv[1:], " ")
 	}
 	for ctx.Err() == nil {
-		if tell(c.Stdout, text+"\n") != nil {
+		if writeText(c.Stdout, text+"\n") != nil {
 			return 141
 		}
 	}
@@ -369,7 +369,7 @@ func seq(ctx context.Context, c *Call) int {
 	}
 
 	for i := from; i <= to && ctx.Err() == nil; i += step {
-		if tell(c.Stdout, strconv.Itoa(i)+"\n") != nil {
+		if writeText(c.Stdout, strconv.Itoa(i)+"\n") != nil {
 			return 141
 		}
 	}
@@ -406,7 +406,7 @@ func xargs(ctx context.Context, c *Call) int {
 
 	b, err := io.ReadAll(c.In(ctx))
 	if err != nil {
-		return c.Fail("%s", why(err))
+		return c.Fail("%s", errorText(err))
 	}
 	words := strings.Fields(string(b))
 	if len(words) == 0 && skipEmpty {

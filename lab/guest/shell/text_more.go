@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// set expands tr's ranges, classes and escapes.
-func set(s string) ([]byte, error) {
+// expandTrSet expands tr's ranges, classes and escapes.
+func expandTrSet(s string) ([]byte, error) {
 	classes := map[string]string{
 		"[:upper:]": "ABCDEFGHIJKLMNOPQRSTUVWXYZ", "[:lower:]": "abcdefghijklmnopqrstuvwxyz",
 		"[:digit:]": "0123456789", "[:space:]": " \t\n\v\f\r",
@@ -66,10 +66,10 @@ func tr(ctx context.Context, c *Call, o options) int {
 		return c.Fail("missing operand")
 	}
 
-	from, err := set(o.args[0])
+	from, err := expandTrSet(o.args[0])
 	var to []byte
 	if err == nil && len(o.args) > 1 {
-		to, err = set(o.args[1])
+		to, err = expandTrSet(o.args[1])
 	}
 	if err != nil {
 		return c.Refuse(err.Error())
@@ -86,7 +86,7 @@ func tr(ctx context.Context, c *Call, o options) int {
 
 	b, err := io.ReadAll(c.In(ctx))
 	if err != nil {
-		return c.Fail("%s", why(err))
+		return c.Fail("%s", errorText(err))
 	}
 
 	var out []byte
@@ -116,15 +116,15 @@ func tr(ctx context.Context, c *Call, o options) int {
 	return 0
 }
 
-func (c *Call) lines(ctx context.Context, names []string) (lines []string, code int) {
-	code = c.each(ctx, names, func(_ string, r io.Reader) error {
+func (c *Call) readLines(ctx context.Context, names []string) (lines []string, code int) {
+	code = c.forEachInput(ctx, names, func(_ string, r io.Reader) error {
 		return eachLine(r, func(l string, _ bool) error { lines = append(lines, l); return nil })
 	})
 	return lines, code
 }
 
 func sortLines(ctx context.Context, c *Call, o options) int {
-	lines, code := c.lines(ctx, o.args)
+	lines, code := c.readLines(ctx, o.args)
 	key := func(s string) string { return s }
 	if k := o.get("", "k"); k != "" {
 		first, _, _ := strings.Cut(k, ",")
@@ -162,7 +162,7 @@ func sortLines(ctx context.Context, c *Call, o options) int {
 		lines = slices.Compact(lines)
 	}
 	for _, l := range lines {
-		if tell(c.Stdout, l+"\n") != nil {
+		if writeText(c.Stdout, l+"\n") != nil {
 			return 141
 		}
 	}
@@ -205,7 +205,7 @@ func uniq(ctx context.Context, c *Call) int {
 		return c.Refuse("these arguments")
 	}
 
-	lines, code := c.lines(ctx, o.args)
+	lines, code := c.readLines(ctx, o.args)
 	for i := 0; i < len(lines); {
 		j := i
 		for j < len(lines) && lines[j] == lines[i] {
@@ -223,9 +223,9 @@ func uniq(ctx context.Context, c *Call) int {
 	return code
 }
 
-// posix turns a basic or extended POSIX expression into Go's. Back-references
+// convertPOSIXRegexp turns a basic or extended POSIX expression into Go's. Back-references
 // are refused.
-func posix(pat string, extended bool) (string, error) {
+func convertPOSIXRegexp(pat string, extended bool) (string, error) {
 	var b strings.Builder
 	for i := 0; i < len(pat); i++ {
 		ch := pat[i]
@@ -295,7 +295,7 @@ func grep(ctx context.Context, c *Call, o options) int {
 		var err error
 		if o.has("F", "fixed-strings") || c.Name() == "fgrep" {
 			p = regexp.QuoteMeta(p)
-		} else if p, err = posix(p, o.has("E", "extended-regexp") || c.Name() == "egrep"); err != nil {
+		} else if p, err = convertPOSIXRegexp(p, o.has("E", "extended-regexp") || c.Name() == "egrep"); err != nil {
 			return c.Refuse(err.Error())
 		}
 		if o.has("x", "line-regexp") {
@@ -332,7 +332,7 @@ func grep(ctx context.Context, c *Call, o options) int {
 		c.Stderr = io.Discard
 	}
 
-	code := c.each(ctx, o.args, func(name string, r io.Reader) error {
+	code := c.forEachInput(ctx, o.args, func(name string, r io.Reader) error {
 		prefix := ""
 		if names {
 			prefix = name + ":"

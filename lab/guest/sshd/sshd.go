@@ -75,12 +75,12 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		wg.Go(func() {
 			stop := context.AfterFunc(ctx, func() { conn.Close() })
 			defer stop()
-			s.connection(ctx, conn, cfg)
+			s.serveConnection(ctx, conn, cfg)
 		})
 	}
 }
 
-func (s *Server) connection(ctx context.Context, conn net.Conn, cfg *ssh.ServerConfig) {
+func (s *Server) serveConnection(ctx context.Context, conn net.Conn, cfg *ssh.ServerConfig) {
 	defer conn.Close()
 	c, chans, reqs, err := ssh.NewServerConn(conn, cfg)
 	if err != nil {
@@ -104,7 +104,7 @@ func (s *Server) connection(ctx context.Context, conn net.Conn, cfg *ssh.ServerC
 	for ch := range chans {
 		switch ch.ChannelType() {
 		case "session":
-			wg.Go(func() { s.session(ctx, c.User(), ch) })
+			wg.Go(func() { s.serveSession(ctx, c.User(), ch) })
 		case "direct-tcpip":
 			wg.Go(func() { s.forward(ctx, ch) })
 		default:
@@ -113,7 +113,7 @@ func (s *Server) connection(ctx context.Context, conn net.Conn, cfg *ssh.ServerC
 	}
 }
 
-func (s *Server) session(ctx context.Context, user string, nc ssh.NewChannel) {
+func (s *Server) serveSession(ctx context.Context, user string, nc ssh.NewChannel) {
 	ch, reqs, err := nc.Accept()
 	if err != nil {
 		return
@@ -128,7 +128,7 @@ func (s *Server) session(ctx context.Context, user string, nc ssh.NewChannel) {
 	for {
 		select {
 		case code := <-done:
-			s.exit(ch, code)
+			s.sendExitStatus(ch, code)
 			return
 		case r, ok := <-reqs:
 			if !ok {
@@ -188,7 +188,7 @@ func (s *Server) session(ctx context.Context, user string, nc ssh.NewChannel) {
 
 var signals = map[string]int{"HUP": 1, "INT": 2, "QUIT": 3, "KILL": 9, "TERM": 15}
 
-func (s *Server) exit(ch ssh.Channel, code int) {
+func (s *Server) sendExitStatus(ch ssh.Channel, code int) {
 	_ = ch.CloseWrite()
 	var b [4]byte
 	binary.BigEndian.PutUint32(b[:], uint32(code))

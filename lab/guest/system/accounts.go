@@ -82,8 +82,8 @@ func (o *OS) primaryGroup(u cloudinit.User, free int) (int, error) {
 	return free, o.FS().WriteFile("/etc/group", fmt.Appendf(groups, "%s:x:%d:\n", name, free), 0o644)
 }
 
-// authorize adds public keys to a user's authorized_keys.
-func (o *OS) authorize(u shell.User, keys []string) error {
+// addAuthorizedKeys adds public keys to a user's authorized_keys.
+func (o *OS) addAuthorizedKeys(u shell.User, keys []string) error {
 	v := o.FS()
 	dir := u.Home + "/.ssh"
 	if err := v.MkdirAll(dir, 0o755); err != nil {

@@ -19,8 +19,8 @@ func AnnouncementFile(labDir, host string, vmid int) string {
 	return filepath.Join(labDir, "hosts", host, "arp", strconv.Itoa(vmid)+".json")
 }
 
-// announce publishes the addresses of the interfaces that lead to a network.
-func (o *OS) announce(ifaces []iface) error {
+// publishAddresses publishes the addresses of the interfaces that lead to a network.
+func (o *OS) publishAddresses(ifaces []iface) error {
 	if o.m.LabDir == "" || o.m.OwnHost {
 		return nil
 	}

@@ -170,7 +170,7 @@ func (o *OS) mountDisk(device, folder string) error {
 		return fmt.Errorf("%s: wrong fs type, bad option, bad superblock on %s", folder, name)
 	}
 
-	if err := o.tree.Mount(folder, d.files()); err != nil {
+	if err := o.tree.Mount(folder, d.filesDir()); err != nil {
 		return err
 	}
 	o.mu.Lock()

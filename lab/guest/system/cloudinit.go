@@ -84,11 +84,11 @@ func (o *OS) cloudInit() *ciRun {
 	doc := o.m.CloudInit
 	if doc == nil {
 		r.none = true
-		r.check("init-local", o.FS().Put("/run/cloud-init/disabled", nil, 0o644)) // by its generator
+		r.failOnError("init-local", o.FS().Put("/run/cloud-init/disabled", nil, 0o644)) // by its generator
 		// What an earlier boot wrote for the network stays in force.
 		if text, err := o.FS().ReadFile(networkFile); err == nil {
 			r.nets, err = cloudinit.ParseNetwork(string(text))
-			r.check("init-local", err)
+			r.failOnError("init-local", err)
 		}
 		return r
 	}
@@ -113,15 +113,15 @@ func (o *OS) cloudInit() *ciRun {
 	old, err := o.FS().Readlink(instanceLink)
 	r.fresh = err != nil || old != r.dir
 	if r.fresh {
-		r.note("new instance " + id)
-		r.check("init-local", o.FS().MkdirAll(r.dir+"/sem", 0o755))
-		r.check("init-local", o.FS().RemoveAll(instanceLink))
-		r.check("init-local", o.FS().Symlink(r.dir, instanceLink))
-		r.check("init-local", o.FS().Put("/var/lib/cloud/data/instance-id", []byte(id+"\n"), 0o644))
-		r.check("init-local", o.FS().Put(r.dir+"/user-data.txt", []byte(doc.UserData), 0o600))
+		r.writeLog("new instance " + id)
+		r.failOnError("init-local", o.FS().MkdirAll(r.dir+"/sem", 0o755))
+		r.failOnError("init-local", o.FS().RemoveAll(instanceLink))
+		r.failOnError("init-local", o.FS().Symlink(r.dir, instanceLink))
+		r.failOnError("init-local", o.FS().Put("/var/lib/cloud/data/instance-id", []byte(id+"\n"), 0o644))
+		r.failOnError("init-local", o.FS().Put(r.dir+"/user-data.txt", []byte(doc.UserData), 0o600))
 	}
 
-	r.check("init-local", r.keepNetwork(doc.NetworkConfig))
+	r.failOnError("init-local", r.keepNetwork(doc.NetworkConfig))
 	return r
 }
 
@@ -157,11 +157,11 @@ func (r *ciRun) updatesNetwork() bool {
 
 func (r *ciRun) network() []cloudinit.Interface { return r.nets }
 
-func (r *ciRun) note(text string) {
-	r.append(ciLog, time.Now().UTC().Format("2006-01-02 15:04:05,000")+" - "+text+"\n")
+func (r *ciRun) writeLog(text string) {
+	r.appendToFile(ciLog, time.Now().UTC().Format("2006-01-02 15:04:05,000")+" - "+text+"\n")
 }
 
-func (r *ciRun) append(file, text string) {
+func (r *ciRun) appendToFile(file, text string) {
 	f, err := r.o.FS().OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o640)
 	if err != nil {
 		r.o.Console("cloud-init: " + err.Error())
@@ -177,8 +177,8 @@ func (r *ciRun) append(file, text string) {
 func (r *ciRun) fail(stage string, err error) {
 	for line := range strings.Lines(err.Error()) {
 		text := strings.TrimSpace(line)
-		r.note("util.py[WARNING]: " + text)
-		r.append(ciOutput, text+"\n")
+		r.writeLog("util.py[WARNING]: " + text)
+		r.appendToFile(ciOutput, text+"\n")
 		r.o.mu.Lock()
 		s := r.o.ci.Stages[stage]
 		s.Errors = append(s.Errors, text)
@@ -186,14 +186,14 @@ func (r *ciRun) fail(stage string, err error) {
 	}
 }
 
-func (r *ciRun) check(stage string, err error) {
+func (r *ciRun) failOnError(stage string, err error) {
 	if err != nil {
 		r.fail(stage, err)
 	}
 }
 
 func (r *ciRun) warn(text string) {
-	r.note("util.py[WARNING]: " + text)
+	r.writeLog("util.py[WARNING]: " + text)
 	r.o.mu.Lock()
 	r.o.ci.Recoverable = append(r.o.ci.Recoverable, text)
 	init := r.o.ci.Stages["init"]
@@ -201,8 +201,8 @@ func (r *ciRun) warn(text string) {
 	r.o.mu.Unlock()
 }
 
-// stage ends the present stage, if there is one, and begins the next, if one is named.
-func (r *ciRun) stage(next string) {
+// beginStage ends the present stage, if there is one, and begins the next, if one is named.
+func (r *ciRun) beginStage(next string) {
 	r.o.mu.Lock()
 	if s := r.o.ci.Stages[r.o.ci.Stage]; s != nil {
 		s.Finished = now()
@@ -252,8 +252,8 @@ func (r *ciRun) writeStatus() {
 	}
 }
 
-// once runs a per-instance module unless it ran for this instance before.
-func (r *ciRun) once(stage, name string, fn func() error) {
+// runOncePerInstance runs a per-instance module unless it ran for this instance before.
+func (r *ciRun) runOncePerInstance(stage, name string, fn func() error) {
 	sem := r.dir + "/sem/config_" + name
 	if _, err := r.o.FS().Stat(sem); err == nil {
 		return
@@ -261,57 +261,57 @@ func (r *ciRun) once(stage, name string, fn func() error) {
 	if err := fn(); err != nil {
 		r.fail(stage, fmt.Errorf("('%s', %w)", name, err))
 	}
-	r.check(stage, r.o.FS().Put(sem, nil, 0o644))
+	r.failOnError(stage, r.o.FS().Put(sem, nil, 0o644))
 }
 
-// init runs the stage before sshd starts: files, hostname, users, host keys.
-func (r *ciRun) init(ctx context.Context) {
+// runInitStage runs the stage before sshd starts: files, hostname, users, host keys.
+func (r *ciRun) runInitStage(ctx context.Context) {
 	if r.none {
-		r.stage("init")
-		r.check("init", r.o.hostKeys(nil, false))
+		r.beginStage("init")
+		r.failOnError("init", r.o.hostKeys(nil, false))
 		return
 	}
 
-	r.stage("init")
+	r.beginStage("init")
 	if len(r.cfg.BootCmd) > 0 { // at every boot
-		if code := r.script(ctx, "#!/bin/sh\n"+strings.Join(r.cfg.BootCmd, "\n")+"\n"); code != 0 {
+		if code := r.runScript(ctx, "#!/bin/sh\n"+strings.Join(r.cfg.BootCmd, "\n")+"\n"); code != 0 {
 			r.fail("init", fmt.Errorf("('bootcmd', ProcessExecutionError(\"Exit code: %d\"))", code))
 		}
 	}
 
-	r.once("init", "write_files", r.writeFiles)
-	r.once("init", "disk_setup", r.fileSystems)
-	r.once("init", "mounts", r.mounts)
-	r.hostname()
-	r.once("init", "users_groups", r.users)
-	r.once("init", "ssh", func() error { return r.o.hostKeys(r.cfg.HostKeys, r.cfg.DeleteHostKeys && r.fresh) })
+	r.runOncePerInstance("init", "write_files", r.writeFiles)
+	r.runOncePerInstance("init", "disk_setup", r.fileSystems)
+	r.runOncePerInstance("init", "mounts", r.applyMounts)
+	r.setHostname()
+	r.runOncePerInstance("init", "users_groups", r.createUsers)
+	r.runOncePerInstance("init", "ssh", func() error { return r.o.hostKeys(r.cfg.HostKeys, r.cfg.DeleteHostKeys && r.fresh) })
 }
 
-// final runs the last stage: packages, then the commands. On Debian and Ubuntu the last stage
+// runFinalStage runs the last stage: packages, then the commands. On Debian and Ubuntu the last stage
 // begins after multi-user.target, so when each service of the boot is up or has failed.
-func (r *ciRun) final(ctx context.Context, multiUser func()) {
-	r.stage("modules-config")
-	r.stage("")
+func (r *ciRun) runFinalStage(ctx context.Context, multiUser func()) {
+	r.beginStage("modules-config")
+	r.beginStage("")
 	multiUser()
-	r.stage("modules-final")
-	r.o.wait(ctx, "cloud-init", ms(r.o.m.Settings.CloudInitMs), time.Now())
+	r.beginStage("modules-final")
+	r.o.simulateDelay(ctx, "cloud-init", ms(r.o.m.Settings.CloudInitMs), time.Now())
 	if ctx.Err() != nil {
 		return
 	}
 
 	if !r.none {
-		r.once("modules-final", "package_update_upgrade_install", func() error {
+		r.runOncePerInstance("modules-final", "package_update_upgrade_install", func() error {
 			var errs []error
 			for _, p := range r.cfg.Packages {
 				if err := r.o.installPackage(p); err != nil {
-					r.append(ciOutput, "E: "+err.Error()+"\n")
+					r.appendToFile(ciOutput, "E: "+err.Error()+"\n")
 					errs = append(errs, fmt.Errorf("ProcessExecutionError(\"Stderr: E: %w\")", err))
 				}
 			}
 			return errors.Join(errs...)
 		})
 
-		r.once("modules-final", "scripts_user", func() error {
+		r.runOncePerInstance("modules-final", "scripts_user", func() error {
 			if len(r.cfg.RunCmd) == 0 {
 				return nil
 			}
@@ -319,31 +319,31 @@ func (r *ciRun) final(ctx context.Context, multiUser func()) {
 			if err := r.o.FS().Put(r.dir+"/scripts/runcmd", []byte(text), 0o700); err != nil {
 				return err
 			}
-			if code := r.script(ctx, text); code != 0 {
-				r.append(ciOutput, fmt.Sprintf("Failed to run %s/scripts/runcmd: exit code %d\n", r.dir, code))
+			if code := r.runScript(ctx, text); code != 0 {
+				r.appendToFile(ciOutput, fmt.Sprintf("Failed to run %s/scripts/runcmd: exit code %d\n", r.dir, code))
 				return errors.New("RuntimeError('Runparts: 1 failures (runcmd) in 1 attempted commands')")
 			}
 			return nil
 		})
-		r.once("modules-final", "ssh_authkey_fingerprints", func() error { return nil })
+		r.runOncePerInstance("modules-final", "ssh_authkey_fingerprints", func() error { return nil })
 	}
 
 	if ctx.Err() != nil {
 		return
 	}
-	r.append(ciOutput, fmt.Sprintf("Cloud-init v. 24.4 finished at %s. Up %.2f seconds\n",
+	r.appendToFile(ciOutput, fmt.Sprintf("Cloud-init v. 24.4 finished at %s. Up %.2f seconds\n",
 		time.Now().UTC().Format(time.RFC1123), r.o.Uptime().Seconds()))
-	r.check("modules-final", r.o.FS().Put(ciFinished, []byte(time.Now().UTC().Format(time.RFC3339)+"\n"), 0o644))
-	r.stage("")
+	r.failOnError("modules-final", r.o.FS().Put(ciFinished, []byte(time.Now().UTC().Format(time.RFC3339)+"\n"), 0o644))
+	r.beginStage("")
 }
 
-func (r *ciRun) script(ctx context.Context, text string) int {
+func (r *ciRun) runScript(ctx context.Context, text string) int {
 	var out bytes.Buffer
 	p := shell.Login(shell.Root)
 	p.Dir, p.Stdout, p.Stderr = "/", &out, &out
 	p.Args = []string{"runcmd"}
 	code := r.o.Shell.Run(ctx, p, text)
-	r.append(ciOutput, out.String())
+	r.appendToFile(ciOutput, out.String())
 	return code
 }
 
@@ -376,9 +376,9 @@ func (r *ciRun) writeFiles() error {
 	return errors.Join(errs...)
 }
 
-// hostname follows cc_set_hostname: fqdn and hostname from the user-data, once
+// setHostname follows cc_set_hostname: fqdn and hostname from the user-data, once
 // per instance unless preserve_hostname says otherwise.
-func (r *ciRun) hostname() {
+func (r *ciRun) setHostname() {
 	if r.cfg.PreserveHostname {
 		return
 	}
@@ -391,13 +391,13 @@ func (r *ciRun) hostname() {
 	}
 	name, _, _ = strings.Cut(name, ".")
 
-	r.once("init", "set_hostname", func() error {
+	r.runOncePerInstance("init", "set_hostname", func() error {
 		hosts := "127.0.0.1 localhost\n127.0.1.1 " + strings.TrimSpace(r.cfg.FQDN+" "+name) + "\n"
 		return errors.Join(r.o.SetHostname(name, true), r.o.FS().Put("/etc/hosts", []byte(hosts), 0o644))
 	})
 }
 
-func (r *ciRun) users() error {
+func (r *ciRun) createUsers() error {
 	var errs []error
 	var rules strings.Builder
 	for _, u := range r.cfg.Users {
@@ -412,7 +412,7 @@ func (r *ciRun) users() error {
 			keys = append(keys, r.cfg.AuthorizedKeys...)
 		}
 		if len(keys) > 0 {
-			errs = append(errs, r.o.authorize(who, keys))
+			errs = append(errs, r.o.addAuthorizedKeys(who, keys))
 		}
 		for _, s := range u.Sudo {
 			fmt.Fprintf(&rules, "%s %s\n", u.Name, s)

@@ -39,17 +39,17 @@ func (o *OS) apt(ctx context.Context, c *shell.Call) int {
 
 	switch args[0] {
 	case "update":
-		return o.updates().Update(ctx, c)
+		return o.aptSystem().Update(ctx, c)
 	case "dist-upgrade":
-		return o.updates().DistUpgrade(ctx, c)
+		return o.aptSystem().DistUpgrade(ctx, c)
 	case "autoremove":
-		return o.updates().Autoremove(ctx, c)
+		return o.aptSystem().Autoremove(ctx, c)
 	case "purge":
-		return o.updates().Purge(ctx, c)
+		return o.aptSystem().Purge(ctx, c)
 	case "upgrade", "clean":
 		c.Printf("Reading package lists...\n")
 	case "install":
-		return o.updates().WithLock(c, func() int {
+		return o.aptSystem().WithLock(c, func() int {
 			for _, p := range args[1:] {
 				name, _, _ := strings.Cut(p, "=")
 				if err := o.installPackage(name); err != nil {
@@ -79,9 +79,9 @@ func (o *OS) askMirror(ctx context.Context, command string) bool {
 func (o *OS) dpkg(ctx context.Context, c *shell.Call) int {
 	switch {
 	case slices.Contains(c.Argv, "--configure"):
-		return o.updates().Configure(ctx, c)
+		return o.aptSystem().Configure(ctx, c)
 	case slices.Contains(c.Argv, `${db:Status-Abbrev} ${Package}\n`):
-		return o.updates().ListStates(ctx, c)
+		return o.aptSystem().ListStates(ctx, c)
 	}
 
 	names := slices.DeleteFunc(slices.Clone(c.Argv[1:]), func(a string) bool { return strings.HasPrefix(a, "-") })

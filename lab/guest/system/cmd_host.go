@@ -139,7 +139,7 @@ func (o *OS) df(_ context.Context, c *shell.Call) int {
 	return 0
 }
 
-func (o *OS) power(r Reason) shell.Tool {
+func (o *OS) powerTool(r Reason) shell.Tool {
 	return func(_ context.Context, c *shell.Call) int {
 		if c.User.UID != 0 {
 			return c.Fail("must be superuser.")
@@ -160,7 +160,7 @@ func (o *OS) cmdShutdown(ctx context.Context, c *shell.Call) int {
 			return c.Refuse("argument " + a)
 		}
 	}
-	return o.power(r)(ctx, c)
+	return o.powerTool(r)(ctx, c)
 }
 
 // sudo runs a command as another user. A user without a NOPASSWD rule is

@@ -18,8 +18,8 @@ var stamps = map[string]string{
 	"short": "Jan 02 15:04:05", "short-iso": "2006-01-02T15:04:05-0700", "short-iso-precise": "2006-01-02T15:04:05.000000-0700",
 }
 
-// short is journalctl's line; host is left out with --no-hostname.
-func (o *OS) short(e entry, format, host string) string {
+// shortJournalLine is journalctl's line; host is left out with --no-hostname.
+func (o *OS) shortJournalLine(e entry, format, host string) string {
 	switch format {
 	case "cat":
 		return e.Text
@@ -80,11 +80,11 @@ func (o *OS) journalctl(ctx context.Context, c *shell.Call) int {
 		case strings.HasPrefix(a, "--unit="):
 			units = append(units, unitName(a[7:]))
 		case a == "-n" || a == "--lines":
-			lines = number(val())
+			lines = parseLineCount(val())
 		case strings.HasPrefix(a, "--lines="):
-			lines = number(a[8:])
+			lines = parseLineCount(a[8:])
 		case strings.HasPrefix(a, "-n"):
-			lines = number(a[2:])
+			lines = parseLineCount(a[2:])
 		case a == "-o" || a == "--output":
 			format = val()
 		case strings.HasPrefix(a, "-o"):
@@ -153,7 +153,7 @@ func (o *OS) journalctl(ctx context.Context, c *shell.Call) int {
 		c.Printf("-- No entries --\n")
 	}
 	for _, e := range es {
-		c.Printf("%s\n", o.short(e, format, host))
+		c.Printf("%s\n", o.shortJournalLine(e, format, host))
 	}
 
 	for follow {
@@ -162,7 +162,7 @@ func (o *OS) journalctl(ctx context.Context, c *shell.Call) int {
 			return shell.Signal(ctx)
 		case e := <-added:
 			// A reader that has gone ends it. The real one sees that at once, this one with the next entry.
-			if _, err := fmt.Fprintln(c.Stdout, o.short(e, format, host)); err != nil {
+			if _, err := fmt.Fprintln(c.Stdout, o.shortJournalLine(e, format, host)); err != nil {
 				return 1
 			}
 		}
@@ -170,8 +170,8 @@ func (o *OS) journalctl(ctx context.Context, c *shell.Call) int {
 	return 0
 }
 
-// number parses a count of lines; -1 stands for all.
-func number(s string) int {
+// parseLineCount parses a count of lines; -1 stands for all.
+func parseLineCount(s string) int {
 	n, err := strconv.Atoi(s)
 	switch {
 	case s == "all":

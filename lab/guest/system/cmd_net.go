@@ -83,7 +83,7 @@ func (o *OS) ip(_ context.Context, c *shell.Call) int {
 		return o.ipAddr(c, only, asJSON, oneline)
 	case "r", "route":
 		if strings.Join(args[1:], " ") == "flush all" && c.User.UID == 0 {
-			o.wire.lose()
+			o.wire.silenceAllPorts()
 			return 0
 		}
 		return o.ipRoute(c, asJSON)

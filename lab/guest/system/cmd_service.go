@@ -18,7 +18,7 @@ func (o *OS) addCommands() {
 	o.Shell.Add(map[string]shell.Tool{
 		"systemctl": o.systemctl, "journalctl": o.journalctl, "hostname": o.cmdHostname, "hostnamectl": o.hostnamectl,
 		"uname": uname, "uptime": o.cmdUptime, "nproc": o.nproc, "free": o.free, "df": o.df,
-		"reboot": o.power(Reboot), "poweroff": o.power(PowerOff), "halt": o.power(PowerOff), "shutdown": o.cmdShutdown,
+		"reboot": o.powerTool(Reboot), "poweroff": o.powerTool(PowerOff), "halt": o.powerTool(PowerOff), "shutdown": o.cmdShutdown,
 		"ip": o.ip, "ss": o.ss, "curl": o.curl, "sudo": o.sudo, "apt-get": o.apt, "apt": o.apt, "dpkg": o.dpkg,
 		"dpkg-query": o.dpkg, "modprobe": o.modprobe, "lsmod": o.lsmod, "sysctl": o.sysctl, "swapoff": swapoff,
 		"cloud-init": o.cloudInitCommand, "sshd": o.sshd, "qemu-ga": o.qemuGA, "useradd": o.useradd,
@@ -119,7 +119,7 @@ func (o *OS) systemctl(ctx context.Context, c *shell.Call) int {
 				code = codeNotFound
 				continue
 			}
-			if k := o.job(ctx, c, verb, name, noBlock); k != 0 {
+			if k := o.runJob(ctx, c, verb, name, noBlock); k != 0 {
 				code = k
 			}
 		case "enable", "disable":
@@ -153,7 +153,7 @@ func (o *OS) systemctl(ctx context.Context, c *shell.Call) int {
 				code = 1
 			}
 		case "is-enabled":
-			switch e := o.units.enabled(name); e {
+			switch e := o.units.enabledState(name); e {
 			case "":
 				fmt.Fprintf(c.Stderr, "Failed to get unit file state for %s: No such file or directory\n", name)
 				code = codeNoUnit
@@ -223,8 +223,8 @@ func (o *OS) systemRunning(c *shell.Call, quiet bool) int {
 	return code
 }
 
-// job runs one start, stop or restart and tells its outcome as systemctl does.
-func (o *OS) job(ctx context.Context, c *shell.Call, verb, name string, noBlock bool) int {
+// runJob runs one start, stop or restart and tells its outcome as systemctl does.
+func (o *OS) runJob(ctx context.Context, c *shell.Call, verb, name string, noBlock bool) int {
 	run := func(ctx context.Context) error {
 		if verb == "try-restart" && o.units.status(name).state != "active" {
 			return nil
@@ -261,7 +261,7 @@ func (o *OS) job(ctx context.Context, c *shell.Call, verb, name string, noBlock 
 
 func (o *OS) enableUnit(ctx context.Context, c *shell.Call, verb, name string, quiet, start bool) int {
 	if verb == "disable" {
-		was := o.units.enabled(name)
+		was := o.units.enabledState(name)
 		if err := o.units.disable(name); err != nil {
 			return c.Fail("%v", err)
 		}
@@ -269,7 +269,7 @@ func (o *OS) enableUnit(ctx context.Context, c *shell.Call, verb, name string, q
 			fmt.Fprintf(c.Stderr, "Removed \"%s/%s\".\n", wantsDir, name)
 		}
 		if start {
-			return o.job(ctx, c, "stop", name, false)
+			return o.runJob(ctx, c, "stop", name, false)
 		}
 		return 0
 	}
@@ -282,12 +282,12 @@ func (o *OS) enableUnit(ctx context.Context, c *shell.Call, verb, name string, q
 		at, _ := findUnit(o.FS(), name)
 		fmt.Fprintf(c.Stderr, "Created symlink %s → %s.\n", link, at)
 	}
-	if o.units.enabled(name) == "static" && !quiet {
+	if o.units.enabledState(name) == "static" && !quiet {
 		fmt.Fprintln(c.Stderr, "The unit files have no installation config (WantedBy=, RequiredBy=, UpheldBy=,\nAlso=, or Alias= settings in the [Install] section, and DefaultInstance= for\ntemplate units). This means they are not meant to be enabled or disabled using systemctl.")
 	}
 
 	if start {
-		return o.job(ctx, c, "start", name, false)
+		return o.runJob(ctx, c, "start", name, false)
 	}
 	return 0
 }
@@ -310,7 +310,7 @@ func (o *OS) unitStatus(c *shell.Call, name string, missing bool) int {
 		why = fmt.Sprintf(" (Result: %s)", st.result)
 	}
 
-	c.Printf("● %s%s\n     Loaded: loaded (%s; %s; preset: enabled)\n     Active: %s (%s)%s since %s\n", name, desc, at, o.units.enabled(name),
+	c.Printf("● %s%s\n     Loaded: loaded (%s; %s; preset: enabled)\n     Active: %s (%s)%s since %s\n", name, desc, at, o.units.enabledState(name),
 		st.state, st.sub, why, st.since.UTC().Format("Mon 2006-01-02 15:04:05 UTC"))
 	if st.pid != 0 {
 		c.Printf("   Main PID: %d\n", st.pid)
@@ -320,7 +320,7 @@ func (o *OS) unitStatus(c *shell.Call, name string, missing bool) int {
 	if err == nil {
 		c.Printf("\n")
 		for _, e := range es[max(0, len(es)-10):] {
-			c.Printf("%s\n", o.short(e, "short", o.Hostname()))
+			c.Printf("%s\n", o.shortJournalLine(e, "short", o.Hostname()))
 		}
 	}
 	if st.state != "active" {
@@ -338,7 +338,7 @@ func (o *OS) unitShow(c *shell.Call, name string, missing bool, props []string, 
 	all := [][2]string{
 		{"Id", name}, {"LoadState", load}, {"ActiveState", st.state}, {"SubState", st.sub}, {"Result", st.result},
 		{"ExecMainStatus", strconv.Itoa(st.exit)}, {"MainPID", strconv.Itoa(st.pid)}, {"NRestarts", strconv.Itoa(st.restarts)},
-		{"UnitFileState", o.units.enabled(name)},
+		{"UnitFileState", o.units.enabledState(name)},
 		{"StateChangeTimestamp", timestamp(st.since)}, {"ExecMainStartTimestamp", timestamp(st.started)}, {"ActiveEnterTimestamp", timestamp(st.activeAt)},
 	}
 	if u, err := readUnit(o.FS(), name); err == nil {

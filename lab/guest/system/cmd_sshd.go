@@ -42,13 +42,13 @@ func (o *OS) sshd(ctx context.Context, c *shell.Call) int {
 	}
 
 	srv := &sshd.Server{
-		HostKeys: keys, Authorized: o.authorized, Run: o.login, Dial: o.Dial,
+		HostKeys: keys, Authorized: o.authorizedKeys, Run: o.runSSHCommand, Dial: o.Dial,
 		Log: func(s string) { o.journal.add("ssh.service", "sshd", 800, s) },
 	}
 	addrs := o.Addresses()
 	var listeners []net.Listener
 	for _, a := range addrs {
-		l, err := o.gate(ctx, sshd.Address(a.String(), o.m.Settings.SSHPort), o.m.Settings.SSHPort)
+		l, err := o.listenGated(ctx, sshd.Address(a.String(), o.m.Settings.SSHPort), o.m.Settings.SSHPort)
 		if err != nil {
 			for _, l := range listeners {
 				l.Close()
@@ -117,7 +117,7 @@ func (o *OS) askForPort(ctx context.Context, addr string) {
 	}
 }
 
-func (o *OS) authorized(user string) []ssh.PublicKey {
+func (o *OS) authorizedKeys(user string) []ssh.PublicKey {
 	u, ok := shell.LookupUser(o.tree, user)
 	if !ok {
 		return nil
@@ -139,8 +139,8 @@ func (o *OS) authorized(user string) []ssh.PublicKey {
 	return out
 }
 
-// login runs one command of an SSH session.
-func (o *OS) login(ctx context.Context, user, command string, stdin io.Reader, stdout, stderr io.Writer) int {
+// runSSHCommand runs one command of an SSH session.
+func (o *OS) runSSHCommand(ctx context.Context, user, command string, stdin io.Reader, stdout, stderr io.Writer) int {
 	u, ok := shell.LookupUser(o.tree, user)
 	if !ok {
 		return 255

@@ -30,13 +30,13 @@ func (d DataDisk) fileSystem() (kind, label string) {
 	return kind, label
 }
 
-func (d DataDisk) files() string { return filepath.Join(d.Dir, "files") }
+func (d DataDisk) filesDir() string { return filepath.Join(d.Dir, "files") }
 
 func (d DataDisk) format(kind, label string) error {
-	if err := os.RemoveAll(d.files()); err != nil {
+	if err := os.RemoveAll(d.filesDir()); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(d.files(), 0o755); err != nil {
+	if err := os.MkdirAll(d.filesDir(), 0o755); err != nil {
 		return err
 	}
 	return os.WriteFile(filepath.Join(d.Dir, "type"), []byte(kind+" "+label+"\n"), 0o644)
@@ -144,8 +144,8 @@ func (r *ciRun) fileSystems() error {
 	return errors.Join(errs...)
 }
 
-// mounts follows cc_mounts: lines of /etc/fstab with cloud-init's defaults.
-func (r *ciRun) mounts() error {
+// applyMounts follows cc_mounts: lines of /etc/fstab with cloud-init's defaults.
+func (r *ciRun) applyMounts() error {
 	if len(r.cfg.Mounts) == 0 {
 		return nil
 	}

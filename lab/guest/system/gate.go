@@ -36,8 +36,8 @@ type gate struct {
 	once   sync.Once
 }
 
-// gate listens on an address of the guest.
-func (o *OS) gate(ctx context.Context, addr string, port int) (net.Listener, error) {
+// listenGated listens on an address of the guest.
+func (o *OS) listenGated(ctx context.Context, addr string, port int) (net.Listener, error) {
 	g := &gate{o: o, addr: addr, port: port, conns: map[*gateConn]struct{}{}, ready: make(chan struct{}), closed: make(chan struct{})}
 	g.idle = sync.NewCond(&g.mu)
 	mode, changed := o.wire.mode(port)
@@ -46,8 +46,8 @@ func (o *OS) gate(ctx context.Context, addr string, port int) (net.Listener, err
 			return nil, err
 		}
 	}
-	g.apply(mode)
-	go g.follow(changed)
+	g.applyMode(mode)
+	go g.followPortMode(changed)
 	return g, nil
 }
 
@@ -69,11 +69,11 @@ func (g *gate) listen(ctx context.Context) error {
 	default:
 	}
 	g.inner = t
-	return backlog(t, gateBacklog)
+	return setBacklog(t, gateBacklog)
 }
 
-// backlog changes how many connections may wait on a socket that listens already.
-func backlog(l *net.TCPListener, n int) error {
+// setBacklog changes how many connections may wait on a socket that listens already.
+func setBacklog(l *net.TCPListener, n int) error {
 	raw, err := l.SyscallConn()
 	if err != nil {
 		return err
@@ -88,8 +88,8 @@ func OnSocket(raw syscall.RawConn, do func(fd int) error) error {
 	return errors.Join(err, failed)
 }
 
-// follow applies what becomes of the port until the gate is closed.
-func (g *gate) follow(changed <-chan struct{}) {
+// followPortMode applies what becomes of the port until the gate is closed.
+func (g *gate) followPortMode(changed <-chan struct{}) {
 	for {
 		select {
 		case <-changed:
@@ -98,11 +98,11 @@ func (g *gate) follow(changed <-chan struct{}) {
 		}
 		var mode string
 		mode, changed = g.o.wire.mode(g.port)
-		g.apply(mode)
+		g.applyMode(mode)
 	}
 }
 
-func (g *gate) apply(mode string) {
+func (g *gate) applyMode(mode string) {
 	g.mu.Lock()
 	inner := g.inner
 	if mode == WireRefuse && inner != nil {
@@ -123,9 +123,9 @@ func (g *gate) apply(mode string) {
 			g.o.Console("listen again on " + g.addr + ": " + err.Error())
 		}
 	case mode == WireDrop:
-		g.fill(inner)
+		g.fillBacklog(inner)
 	default:
-		if err := errors.Join(backlog(inner, gateBacklog), inner.SetDeadline(time.Time{})); err != nil {
+		if err := errors.Join(setBacklog(inner, gateBacklog), inner.SetDeadline(time.Time{})); err != nil {
 			g.o.Console("listen again on " + g.addr + ": " + err.Error())
 		}
 	}
@@ -136,11 +136,11 @@ func (g *gate) apply(mode string) {
 	g.ready = make(chan struct{})
 }
 
-// fill makes the kernel drop connections: nobody accepts, and no more may wait.
+// fillBacklog makes the kernel drop connections: nobody accepts, and no more may wait.
 // Those that were made to fill it are closed but keep their places.
-func (g *gate) fill(l *net.TCPListener) {
+func (g *gate) fillBacklog(l *net.TCPListener) {
 	// An Accept that is under way would make room again.
-	if err := errors.Join(l.SetDeadline(time.Unix(1, 0)), backlog(l, 0)); err != nil {
+	if err := errors.Join(l.SetDeadline(time.Unix(1, 0)), setBacklog(l, 0)); err != nil {
 		g.o.Console("silence " + g.addr + ": " + err.Error())
 		return
 	}
@@ -178,7 +178,7 @@ func (g *gate) Accept() (net.Conn, error) {
 		err := os.ErrDeadlineExceeded // as if it had just become unreachable
 		if take {
 			c, err = inner.Accept()
-			g.taken()
+			g.finishAccept()
 		}
 		if err == nil {
 			return g.wrap(c), nil
@@ -207,7 +207,7 @@ func (g *gate) Accept() (net.Conn, error) {
 	}
 }
 
-func (g *gate) taken() {
+func (g *gate) finishAccept() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.taking--
@@ -255,8 +255,8 @@ func (g *gate) wrap(c net.Conn) net.Conn {
 	return gc
 }
 
-// heard waits until the port is no longer unreachable, or the connection is closed on this side.
-func (c *gateConn) heard() {
+// waitUntilReachable waits until the port is no longer unreachable, or the connection is closed on this side.
+func (c *gateConn) waitUntilReachable() {
 	for {
 		mode, changed := c.g.o.wire.mode(c.g.port)
 		if mode != WireDrop {
@@ -273,13 +273,13 @@ func (c *gateConn) heard() {
 // Read implements net.Conn. Also the other side's end is not heard of.
 func (c *gateConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.heard()
+	c.waitUntilReachable()
 	return n, err
 }
 
 // Write implements net.Conn.
 func (c *gateConn) Write(b []byte) (int, error) {
-	c.heard()
+	c.waitUntilReachable()
 	return c.Conn.Write(b)
 }
 

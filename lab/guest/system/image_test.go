@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/system"
 )
 
-func TestAFirstBootThatLostPowerIsDoneAgain(t *testing.T) {
+func TestFirstBootIsRepeatedAfterAPowerCut(t *testing.T) {
 	tree := t.TempDir()
 	for _, d := range []string{"tmp", "var/tmp", "root"} {
 		if err := os.MkdirAll(filepath.Join(tree, d), 0o755); err != nil {

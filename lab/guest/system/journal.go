@@ -87,12 +87,12 @@ func (j *journal) add(unit, ident string, pid int, text string) {
 	n, err := j.f.Write(append(b, '\n'))
 	j.size += int64(n)
 	if err == nil && j.size > journalLimit {
-		j.cut()
+		j.dropOlderHalf()
 	}
 }
 
-// cut drops the older half. A journal that cannot be cut goes on growing.
-func (j *journal) cut() {
+// dropOlderHalf drops the older half. A journal that cannot be cut goes on growing.
+func (j *journal) dropOlderHalf() {
 	b, err := j.v.ReadFile(journalFile)
 	if err != nil {
 		return

@@ -18,10 +18,10 @@ import (
 	"github.com/homeiac/homelab/lab/guest/cloudinit"
 )
 
-// network sets the interfaces up. A NIC that the configuration does not name
+// setUpNetwork sets the interfaces up. A NIC that the configuration does not name
 // stays without an address; with no configuration at all the first one asks
 // for a lease, as cloud-init's fallback does.
-func (o *OS) network(_ context.Context, cfg []cloudinit.Interface) error {
+func (o *OS) setUpNetwork(_ context.Context, cfg []cloudinit.Interface) error {
 	if cfg == nil && len(o.m.NICs) > 0 {
 		cfg = []cloudinit.Interface{{MAC: strings.ToLower(o.m.NICs[0].MAC), DHCP: true}}
 	}
@@ -45,7 +45,7 @@ func (o *OS) network(_ context.Context, cfg []cloudinit.Interface) error {
 			i.name = cmp.Or(c.Name, i.name)
 			i.addrs = append(i.addrs, c.Addresses...)
 			if c.DHCP && nic.Net.IsValid() {
-				a, err := o.lease(o.clientID(i.mac, c), nic.Net)
+				a, err := o.leaseAddress(o.clientID(i.mac, c), nic.Net)
 				if err != nil {
 					errs = append(errs, fmt.Errorf("%s: %w", i.name, err))
 					continue
@@ -62,7 +62,7 @@ func (o *OS) network(_ context.Context, cfg []cloudinit.Interface) error {
 	for _, i := range out {
 		o.Console(fmt.Sprintf("%s: %s %v", i.name, i.mac, i.addrs))
 	}
-	return errors.Join(append(errs, o.writeResolvConf(cfg), o.announce(out))...)
+	return errors.Join(append(errs, o.writeResolvConf(cfg), o.publishAddresses(out))...)
 }
 
 // nicName is what the image calls an interface. Those of the RHEL family boot with net.ifnames=0.
@@ -117,9 +117,9 @@ func (o *OS) clientID(mac string, c cloudinit.Interface) string {
 	return mac + "/" + strings.TrimSpace(string(machine))
 }
 
-// lease gives the address of a client id from the lab's table DIR/dhcp.json, which
+// leaseAddress gives the address of a client id from the lab's table DIR/dhcp.json, which
 // all guests of the lab share. A client id keeps its address.
-func (o *OS) lease(client string, network netip.Prefix) (netip.Prefix, error) {
+func (o *OS) leaseAddress(client string, network netip.Prefix) (netip.Prefix, error) {
 	if o.m.LabDir == "" {
 		return netip.Prefix{}, errors.New("no DHCP server")
 	}

@@ -128,11 +128,11 @@ func (o *OS) Run(ctx context.Context) (Reason, error) {
 		o.prepareForShutdown()
 		o.units.stopAll(sctx)
 		cancel()
-		o.wait(ctx, "shutdown", ms(o.m.Settings.ShutdownMs), start)
+		o.simulateDelay(ctx, "shutdown", ms(o.m.Settings.ShutdownMs), start)
 	}
 
 	ucancel(shell.Killed(9))
-	o.units.settle()
+	o.units.waitForAll()
 	wg.Wait()
 	if ctx.Err() != nil {
 		reason = Killed
@@ -152,8 +152,8 @@ func (o *OS) Shutdown(r Reason) {
 	})
 }
 
-// wait takes simulated time, counted from start, and logs it.
-func (o *OS) wait(ctx context.Context, what string, d time.Duration, start time.Time) {
+// simulateDelay takes simulated time, counted from start, and logs it.
+func (o *OS) simulateDelay(ctx context.Context, what string, d time.Duration, start time.Time) {
 	if d <= 0 {
 		return
 	}
@@ -168,7 +168,7 @@ func (o *OS) wait(ctx context.Context, what string, d time.Duration, start time.
 
 // Wait takes simulated time that ends early with ctx, and logs it.
 func (o *OS) Wait(ctx context.Context, what string, d time.Duration) {
-	o.wait(ctx, what, d, time.Now())
+	o.simulateDelay(ctx, what, d, time.Now())
 }
 
 // boot is what init does.
@@ -177,7 +177,7 @@ func (o *OS) boot(ctx context.Context) {
 	if err := LogBoot(o.m.LabDir, o.m.Name); err != nil {
 		o.Console("boots: " + err.Error())
 	}
-	o.wait(ctx, "boot", ms(o.m.Settings.BootMs), time.Now())
+	o.simulateDelay(ctx, "boot", ms(o.m.Settings.BootMs), time.Now())
 	if ctx.Err() != nil {
 		return
 	}
@@ -191,16 +191,16 @@ func (o *OS) boot(ctx context.Context) {
 	o.restoreHostname()
 
 	ci := o.cloudInit()
-	if err := o.network(ctx, ci.network()); err != nil {
+	if err := o.setUpNetwork(ctx, ci.network()); err != nil {
 		ci.fail("init-local", err)
 	}
-	ci.init(ctx)
+	ci.runInitStage(ctx)
 	if ctx.Err() != nil {
 		return
 	}
 
 	var multiUser sync.WaitGroup
-	for _, u := range o.units.wanted() {
+	for _, u := range o.units.bootUnits() {
 		multiUser.Go(func() { _ = o.units.start(ctx, u) }) // its failure is in the journal
 	}
 	for _, u := range []string{"ssh.service", "qemu-guest-agent.service", "systemd-resolved.service"} {
@@ -209,7 +209,7 @@ func (o *OS) boot(ctx context.Context) {
 		}
 	}
 
-	ci.final(ctx, multiUser.Wait)
+	ci.runFinalStage(ctx, multiUser.Wait)
 	close(o.ciDone)
 }
 
@@ -306,7 +306,7 @@ func (o *OS) Listen(ctx context.Context, port int) (net.Listener, error) {
 	if own == "" {
 		return nil, errors.New("listen: the guest has no address")
 	}
-	return o.gate(ctx, net.JoinHostPort(own, strconv.Itoa(port)), port)
+	return o.listenGated(ctx, net.JoinHostPort(own, strconv.Itoa(port)), port)
 }
 
 // AgentUp tells whether the guest agent runs.

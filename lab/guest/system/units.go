@@ -74,7 +74,7 @@ func (us *units) status(name string) unit {
 	return *us.getLocked(name)
 }
 
-func (us *units) set(u *unit, state, sub string) {
+func (us *units) setState(u *unit, state, sub string) {
 	us.mu.Lock()
 	defer us.mu.Unlock()
 	u.state = state
@@ -111,7 +111,7 @@ func (us *units) start(ctx context.Context, name string) error {
 		u.run = &serviceRun{stop: cancel, done: make(chan struct{}), hurry: make(chan struct{}, 1), started: make(chan struct{})}
 		u.restarts = 0
 		us.wg.Add(1)
-		go us.live(rctx, u, u.run)
+		go us.supervise(rctx, u, u.run)
 	} else if u.sub == "auto-restart" {
 		// A new attempt now, and its outcome is the job's.
 		u.run.started = make(chan struct{})
@@ -181,15 +181,15 @@ func (us *units) kill(name string) error {
 
 func (us *units) log(name, text string) { us.o.journal.add(name, "systemd", 1, text) }
 
-// live runs a unit until it stops.
-func (us *units) live(ctx context.Context, u *unit, run *serviceRun) {
+// supervise runs a unit until it stops.
+func (us *units) supervise(ctx context.Context, u *unit, run *serviceRun) {
 	defer us.wg.Done()
 	defer close(run.done)
 
 	var starts []time.Time
 	for {
 		starts = append(starts, time.Now())
-		up, code := us.attempt(ctx, u, run)
+		up, code := us.runOnce(ctx, u, run)
 
 		f, err := readUnit(us.o.FS(), u.name)
 		stopped := ctx.Err() != nil
@@ -215,7 +215,7 @@ func (us *units) live(ctx context.Context, u *unit, run *serviceRun) {
 		case again:
 			u.state = "activating"
 			u.sub = "auto-restart"
-		case stopped, code == 0 && !restarts(f):
+		case stopped, code == 0 && !alwaysRestarts(f):
 			u.state = "inactive"
 			u.sub = "dead"
 		default:
@@ -256,7 +256,7 @@ func (us *units) live(ctx context.Context, u *unit, run *serviceRun) {
 			t.Stop()
 		case <-ctx.Done():
 			t.Stop()
-			us.set(u, "inactive", "dead")
+			us.setState(u, "inactive", "dead")
 			us.log(u.name, "Stopped "+what+".")
 			return
 		}
@@ -274,8 +274,8 @@ func (f *unitFile) restartsAfter(code int) bool {
 	return f.restart == "always" || (f.restart == "on-failure" && code != 0)
 }
 
-// restarts tells a service that is not meant to end, however it ends.
-func restarts(f *unitFile) bool { return f != nil && f.restart == "always" }
+// alwaysRestarts tells a service that is not meant to end, however it ends.
+func alwaysRestarts(f *unitFile) bool { return f != nil && f.restart == "always" }
 
 func (us *units) setKill(u *unit, kill context.CancelCauseFunc) {
 	us.mu.Lock()
@@ -331,8 +331,8 @@ func Notify(ctx context.Context) {
 	}
 }
 
-// attempt runs the unit's program once. It tells whether the unit was up.
-func (us *units) attempt(ctx context.Context, u *unit, run *serviceRun) (up bool, code int) {
+// runOnce runs the unit's program once. It tells whether the unit was up.
+func (us *units) runOnce(ctx context.Context, u *unit, run *serviceRun) (up bool, code int) {
 	f, err := readUnit(us.o.FS(), u.name)
 	if err != nil {
 		us.log(u.name, "Failed to load: "+err.Error())
@@ -420,7 +420,7 @@ func (us *units) attempt(ctx context.Context, u *unit, run *serviceRun) (up bool
 	if f.kind == "oneshot" && code == 0 {
 		ready()
 		if f.remain {
-			us.set(u, "active", "exited")
+			us.setState(u, "active", "exited")
 			<-ctx.Done()
 		}
 	}
@@ -458,7 +458,7 @@ func (us *units) disable(name string) error {
 	return err
 }
 
-func (us *units) enabled(name string) string {
+func (us *units) enabledState(name string) string {
 	if _, err := us.o.FS().Lstat(path.Join(wantsDir, name)); err == nil {
 		return "enabled"
 	}
@@ -472,8 +472,8 @@ func (us *units) enabled(name string) string {
 	return "disabled"
 }
 
-// wanted lists the units of the boot.
-func (us *units) wanted() []string {
+// bootUnits lists the units of the boot.
+func (us *units) bootUnits() []string {
 	es, err := us.o.FS().ReadDir(wantsDir)
 	if err != nil {
 		return nil
@@ -487,8 +487,8 @@ func (us *units) wanted() []string {
 	return out
 }
 
-// settle waits for all units after their context has ended.
-func (us *units) settle() {
+// waitForAll waits for all units after their context has ended.
+func (us *units) waitForAll() {
 	us.mu.Lock()
 	n := len(us.all) // a unit that starts after this sees the ended context
 	us.mu.Unlock()

@@ -14,13 +14,15 @@ import (
 
 const kernelFile = "/proc/sys/kernel/osrelease"
 
-func (o *OS) updates() apt.System {
+func (o *OS) aptSystem() apt.System {
 	return apt.System{Distribution: apt.Ubuntu, FS: o.FS(), LabDir: o.m.LabDir, Name: o.m.Name, Wait: o.Wait}
 }
 
-func (o *OS) aptCache(ctx context.Context, c *shell.Call) int { return o.updates().Policy(ctx, c) }
+func (o *OS) aptCache(ctx context.Context, c *shell.Call) int { return o.aptSystem().Policy(ctx, c) }
 
-func (o *OS) dkms(_ context.Context, c *shell.Call) int { return o.updates().DKMS(c, runningKernel(c)) }
+func (o *OS) dkms(_ context.Context, c *shell.Call) int {
+	return o.aptSystem().DKMS(c, runningKernel(c))
+}
 
 // bootKernel is the kernel that a boot takes.
 func (o *OS) bootKernel() string {
@@ -70,5 +72,5 @@ func (o *OS) systemdRun(ctx context.Context, c *shell.Call) int {
 	if err := c.FS().Put("/run/systemd/system/"+name, []byte("[Service]\nExecStart="+sh.Line(command)+"\n"), 0o644); err != nil {
 		return c.Fail("%v", err)
 	}
-	return o.job(ctx, c, "start", name, false)
+	return o.runJob(ctx, c, "start", name, false)
 }

@@ -94,8 +94,8 @@ func (w *wire) set(modes map[int]string, cut Cut, host string) {
 	w.changed = make(chan struct{})
 }
 
-// lose makes all ports unreachable.
-func (w *wire) lose() {
+// silenceAllPorts makes all ports unreachable.
+func (w *wire) silenceAllPorts() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.lost = true

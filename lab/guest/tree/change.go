@@ -18,10 +18,10 @@ func (v *View) Mkdir(name string, perm fs.FileMode) error {
 		err = v.t.root.Mkdir(rel, perm.Perm()|0o700)
 	}
 	if err == nil {
-		err = v.own(rel, perm, 0o700)
+		err = v.recordOwner(rel, perm, 0o700)
 	}
 	if err != nil {
-		return perr("mkdir", name, err)
+		return pathError("mkdir", name, err)
 	}
 	return nil
 }
@@ -39,7 +39,7 @@ func (v *View) MkdirAll(name string, perm fs.FileMode) error {
 		case err == nil && fi.IsDir():
 			continue
 		case err == nil:
-			return perr("mkdir", name, syscall.ENOTDIR)
+			return pathError("mkdir", name, syscall.ENOTDIR)
 		case !errors.Is(err, fs.ErrNotExist):
 			return err
 		}
@@ -67,7 +67,7 @@ func (v *View) Remove(name string) error {
 		err = v.t.moveMeta(rel, "")
 	}
 	if err != nil {
-		return perr("remove", name, err)
+		return pathError("remove", name, err)
 	}
 	return nil
 }
@@ -103,31 +103,31 @@ func (v *View) RemoveAll(name string) error {
 func (v *View) Rename(old, new string) error {
 	from, err := v.resolve(old, false)
 	if err != nil {
-		return perr("rename", old, err)
+		return pathError("rename", old, err)
 	}
 	to, err := v.resolve(new, false)
 	if err != nil {
-		return perr("rename", new, err)
+		return pathError("rename", new, err)
 	}
 
 	if err := errors.Join(v.checkChange(from), v.checkChange(to)); err != nil {
-		return perr("rename", old, syscall.EACCES)
+		return pathError("rename", old, syscall.EACCES)
 	}
 	if to == from {
 		return nil
 	}
 	if strings.HasPrefix(to, from+"/") {
-		return perr("rename", old, syscall.EINVAL)
+		return pathError("rename", old, syscall.EINVAL)
 	}
 
 	if err := v.t.root.Rename(from, to); err != nil {
-		return perr("rename", old, err)
+		return pathError("rename", old, err)
 	}
 	if err := v.t.moveMeta(to, ""); err != nil {
-		return perr("rename", old, err)
+		return pathError("rename", old, err)
 	}
 	if err := v.t.moveMeta(from, to); err != nil {
-		return perr("rename", old, err)
+		return pathError("rename", old, err)
 	}
 	return nil
 }
@@ -142,10 +142,10 @@ func (v *View) Symlink(target, name string) error {
 		err = v.t.root.Symlink(target, rel)
 	}
 	if err == nil {
-		err = v.own(rel, 0o777, 0)
+		err = v.recordOwner(rel, 0o777, 0)
 	}
 	if err != nil {
-		return perr("symlink", name, err)
+		return pathError("symlink", name, err)
 	}
 	return nil
 }
@@ -154,7 +154,7 @@ func (v *View) Symlink(target, name string) error {
 func (v *View) Link(old, name string) error {
 	from, err := v.resolve(old, false)
 	if err != nil {
-		return perr("link", old, err)
+		return pathError("link", old, err)
 	}
 	to, err := v.resolve(name, false)
 	if err == nil {
@@ -167,7 +167,7 @@ func (v *View) Link(old, name string) error {
 		err = v.t.setMeta(to, v.t.getMeta(from))
 	}
 	if err != nil {
-		return perr("link", name, err)
+		return pathError("link", name, err)
 	}
 	return nil
 }
@@ -176,11 +176,11 @@ func (v *View) Link(old, name string) error {
 func (v *View) Readlink(name string) (string, error) {
 	rel, err := v.resolve(name, false)
 	if err != nil {
-		return "", perr("readlink", name, err)
+		return "", pathError("readlink", name, err)
 	}
 	s, err := v.t.root.Readlink(rel)
 	if err != nil {
-		return "", perr("readlink", name, err)
+		return "", pathError("readlink", name, err)
 	}
 	return s, nil
 }
@@ -189,15 +189,15 @@ func (v *View) Readlink(name string) (string, error) {
 func (v *View) Chmod(name string, mode fs.FileMode) error {
 	rel, err := v.resolve(name, true)
 	if err != nil {
-		return perr("chmod", name, err)
+		return pathError("chmod", name, err)
 	}
 	fi, err := v.t.root.Lstat(rel)
 	if err != nil {
-		return perr("chmod", name, err)
+		return pathError("chmod", name, err)
 	}
 	i := v.t.info(rel, fi)
 	if v.uid != 0 && v.uid != i.UID {
-		return perr("chmod", name, syscall.EPERM)
+		return pathError("chmod", name, syscall.EPERM)
 	}
 
 	must := fs.FileMode(0o600)
@@ -205,7 +205,7 @@ func (v *View) Chmod(name string, mode fs.FileMode) error {
 		must = 0o700
 	}
 	if err := v.t.root.Chmod(rel, mode.Perm()|must); err != nil {
-		return perr("chmod", name, err)
+		return pathError("chmod", name, err)
 	}
 
 	m := meta{UID: i.UID, GID: i.GID}
@@ -214,7 +214,7 @@ func (v *View) Chmod(name string, mode fs.FileMode) error {
 		m.Mode = &keep
 	}
 	if err := v.t.setMeta(rel, m); err != nil {
-		return perr("chmod", name, err)
+		return pathError("chmod", name, err)
 	}
 	return nil
 }
@@ -222,14 +222,14 @@ func (v *View) Chmod(name string, mode fs.FileMode) error {
 // Chown sets owner and group; -1 leaves one as it is. Only root may.
 func (v *View) Chown(name string, uid, gid int) error {
 	if v.uid != 0 {
-		return perr("chown", name, syscall.EPERM)
+		return pathError("chown", name, syscall.EPERM)
 	}
 	rel, err := v.resolve(name, true)
 	if err == nil {
 		_, err = v.t.root.Lstat(rel)
 	}
 	if err != nil {
-		return perr("chown", name, err)
+		return pathError("chown", name, err)
 	}
 
 	m := v.t.getMeta(rel)
@@ -240,7 +240,7 @@ func (v *View) Chown(name string, uid, gid int) error {
 		m.GID = gid
 	}
 	if err := v.t.setMeta(rel, m); err != nil {
-		return perr("chown", name, err)
+		return pathError("chown", name, err)
 	}
 	return nil
 }

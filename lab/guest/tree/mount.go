@@ -129,8 +129,8 @@ func (d *disks) at(rel string) (*disk, string) {
 	return d.mounted[best], cmp.Or(strings.TrimPrefix(rel[len(best):], "/"), ".")
 }
 
-// both is at of two paths, which must lie on the same disk.
-func (d *disks) both(a, b string) (*disk, string, string, error) {
+// atBoth is at of two paths, which must lie on the same disk.
+func (d *disks) atBoth(a, b string) (*disk, string, string, error) {
 	r, a := d.at(a)
 	other, b := d.at(b)
 	if r != other {
@@ -217,7 +217,7 @@ func (d *disks) Symlink(target, rel string) error {
 }
 
 func (d *disks) Link(from, to string) error {
-	r, from, to, err := d.both(from, to)
+	r, from, to, err := d.atBoth(from, to)
 	if err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func (d *disks) Link(from, to string) error {
 }
 
 func (d *disks) Rename(from, to string) error {
-	r, from, to, err := d.both(from, to)
+	r, from, to, err := d.atBoth(from, to)
 	if err != nil {
 		return err
 	}

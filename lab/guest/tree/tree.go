@@ -205,7 +205,7 @@ func (t *Tree) info(rel string, fi fs.FileInfo) *Info {
 	return &Info{name: path.Base("/" + rel), size: fi.Size(), mode: mode, time: fi.ModTime(), sys: fi.Sys(), UID: m.UID, GID: m.GID}
 }
 
-func perr(op, name string, err error) error {
+func pathError(op, name string, err error) error {
 	var pe *fs.PathError
 	for errors.As(err, &pe) {
 		err = pe.Err

@@ -67,7 +67,7 @@ func (v *View) resolve(name string, follow bool) (string, error) {
 		rel := join(append(done[:len(done):len(done)], part))
 		kind, err := v.t.root.Type(rel)
 		if errors.Is(err, fs.ErrNotExist) {
-			if rest(todo) {
+			if hasMoreParts(todo) {
 				return "", syscall.ENOENT
 			}
 			return rel, nil
@@ -76,7 +76,7 @@ func (v *View) resolve(name string, follow bool) (string, error) {
 			return "", err
 		}
 
-		last := !rest(todo)
+		last := !hasMoreParts(todo)
 		switch {
 		case kind == syscall.S_IFLNK && (!last || follow):
 			links++
@@ -102,8 +102,8 @@ func (v *View) resolve(name string, follow bool) (string, error) {
 
 func split(name string) []string { return strings.Split(name, "/") }
 
-// rest tells whether a real part is still to come.
-func rest(todo []string) bool {
+// hasMoreParts tells whether a real part is still to come.
+func hasMoreParts(todo []string) bool {
 	for _, p := range todo {
 		if p != "" && p != "." {
 			return true
@@ -189,10 +189,10 @@ func (v *View) Access(name string, bits fs.FileMode) error {
 		return err
 	}
 	if v.uid == 0 && bits&1 != 0 && !fi.IsDir() && fi.Mode().Perm()&0o111 == 0 {
-		return perr("access", name, syscall.EACCES)
+		return pathError("access", name, syscall.EACCES)
 	}
 	if err := v.checkPermission(fi, bits); err != nil {
-		return perr("access", name, err)
+		return pathError("access", name, err)
 	}
 	return nil
 }
@@ -206,16 +206,16 @@ func (v *View) Lstat(name string) (*Info, error) { return v.stat(name, false) }
 func (v *View) stat(name string, follow bool) (*Info, error) {
 	rel, err := v.resolve(name, follow)
 	if err != nil {
-		return nil, perr("stat", name, err)
+		return nil, pathError("stat", name, err)
 	}
 	fi, err := v.t.root.Lstat(rel)
 	if err != nil {
-		return nil, perr("stat", name, err)
+		return nil, pathError("stat", name, err)
 	}
 	i := v.t.info(rel, fi)
 	i.name = path.Base(path.Clean("/" + name))
 	if strings.HasSuffix(name, "/") && !i.IsDir() {
-		return nil, perr("stat", name, syscall.ENOTDIR)
+		return nil, pathError("stat", name, syscall.ENOTDIR)
 	}
 	return i, nil
 }
@@ -224,7 +224,7 @@ func (v *View) stat(name string, follow bool) (*Info, error) {
 func (v *View) Real(name string) (string, error) {
 	rel, err := v.resolve(name, true)
 	if err != nil {
-		return "", perr("realpath", name, err)
+		return "", pathError("realpath", name, err)
 	}
 	return path.Clean("/" + rel), nil
 }
@@ -233,23 +233,23 @@ func (v *View) Real(name string) (string, error) {
 func (v *View) OpenFile(name string, flag int, perm fs.FileMode) (*os.File, error) {
 	rel, err := v.resolve(name, true)
 	if err != nil {
-		return nil, perr("open", name, err)
+		return nil, pathError("open", name, err)
 	}
 
 	fi, err := v.t.root.Lstat(rel)
 	fresh := errors.Is(err, fs.ErrNotExist)
 	switch {
 	case err != nil && !fresh:
-		return nil, perr("open", name, err)
+		return nil, pathError("open", name, err)
 	case fresh && flag&os.O_CREATE == 0:
-		return nil, perr("open", name, syscall.ENOENT)
+		return nil, pathError("open", name, syscall.ENOENT)
 	case fresh:
 		err = v.checkChange(rel)
 	default:
 		i := v.t.info(rel, fi)
 		writes := flag&(os.O_WRONLY|os.O_RDWR|os.O_TRUNC|os.O_APPEND) != 0
 		if i.IsDir() && writes {
-			return nil, perr("open", name, syscall.EISDIR)
+			return nil, pathError("open", name, syscall.EISDIR)
 		}
 		if writes {
 			err = v.checkPermission(i, 2)
@@ -259,25 +259,25 @@ func (v *View) OpenFile(name string, flag int, perm fs.FileMode) (*os.File, erro
 		}
 	}
 	if err != nil {
-		return nil, perr("open", name, err)
+		return nil, pathError("open", name, err)
 	}
 
 	f, err := v.t.root.OpenFile(rel, flag, perm.Perm()|0o600)
 	if err != nil {
-		return nil, perr("open", name, err)
+		return nil, pathError("open", name, err)
 	}
 	if fresh {
-		if err := v.own(rel, perm, 0o600); err != nil {
+		if err := v.recordOwner(rel, perm, 0o600); err != nil {
 			f.Close()
-			return nil, perr("open", name, err)
+			return nil, pathError("open", name, err)
 		}
 	}
 	return f, nil
 }
 
-// own notes the maker of a fresh entry, and its mode where the real one had to
+// recordOwner notes the maker of a fresh entry, and its mode where the real one had to
 // be widened for the lab's own user by must.
-func (v *View) own(rel string, perm, must fs.FileMode) error {
+func (v *View) recordOwner(rel string, perm, must fs.FileMode) error {
 	m := meta{UID: v.uid, GID: v.gid}
 	if perm.Perm()&must != must || perm&fs.ModeSticky != 0 {
 		p := perm & (fs.ModePerm | fs.ModeSticky)
@@ -295,19 +295,19 @@ func (v *View) ReadFile(name string) ([]byte, error) {
 	defer f.Close()
 	fi, err := f.Stat()
 	if err != nil {
-		return nil, perr("read", name, err)
+		return nil, pathError("read", name, err)
 	}
 	if fi.IsDir() {
-		return nil, perr("read", name, syscall.EISDIR)
+		return nil, pathError("read", name, syscall.EISDIR)
 	}
 
 	rel, err := v.resolve(name, true)
 	if err != nil {
-		return nil, perr("read", name, err)
+		return nil, pathError("read", name, err)
 	}
 	b, err := v.t.root.ReadFile(rel)
 	if err != nil {
-		return nil, perr("read", name, err)
+		return nil, pathError("read", name, err)
 	}
 	return b, nil
 }
@@ -320,7 +320,7 @@ func (v *View) WriteFile(name string, b []byte, perm fs.FileMode) error {
 	}
 	if _, err := f.Write(b); err != nil {
 		f.Close()
-		return perr("write", name, err)
+		return pathError("write", name, err)
 	}
 	return f.Close()
 }
@@ -340,14 +340,14 @@ func (v *View) Put(name string, b []byte, perm fs.FileMode) error {
 func (v *View) ReadDir(name string) ([]fs.DirEntry, error) {
 	rel, err := v.resolve(name, true)
 	if err != nil {
-		return nil, perr("open", name, err)
+		return nil, pathError("open", name, err)
 	}
 	if err := v.checkDir(rel, 4); err != nil {
-		return nil, perr("open", name, err)
+		return nil, pathError("open", name, err)
 	}
 	es, err := v.t.root.ReadDir(rel)
 	if err != nil {
-		return nil, perr("open", name, err)
+		return nil, pathError("open", name, err)
 	}
 
 	out := es[:0]
@@ -367,7 +367,7 @@ func (v *View) Chtimes(name string, at time.Time) error {
 		err = v.t.root.Chtimes(rel, at, at)
 	}
 	if err != nil {
-		return perr("chtimes", name, err)
+		return pathError("chtimes", name, err)
 	}
 	return nil
 }

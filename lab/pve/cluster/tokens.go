@@ -54,7 +54,7 @@ func Authenticate(h *node.Node, token string) *Rights {
 	id, secret, _ := strings.Cut(token, "=")
 	secrets, _ := os.ReadFile(h.Path("etc/pve", tokenFile)) // without the file, no token is valid
 	u, err := readUserConfig(h)
-	if err != nil || !has(u.users, "token", id) {
+	if err != nil || !definesName(u.users, "token", id) {
 		return nil
 	}
 	for line := range strings.Lines(string(secrets)) {

@@ -140,8 +140,8 @@ func (u *userConfig) poolOf(vmid string) *pool {
 	return nil
 }
 
-// has says whether one of the lines defines a name.
-func has(lines []string, kind, name string) bool {
+// definesName says whether one of the lines defines a name.
+func definesName(lines []string, kind, name string) bool {
 	return slices.ContainsFunc(lines, func(l string) bool { return strings.HasPrefix(l, kind+":"+name+":") })
 }
 
@@ -359,7 +359,7 @@ func apiACLUpdate(h *node.Node, p schema.Params) (any, error) {
 			return false, err
 		}
 		for _, role := range schema.SplitList(p["roles"]) {
-			if !slices.Contains(builtinRoles, role) && !has(u.roles, "role", role) {
+			if !slices.Contains(builtinRoles, role) && !definesName(u.roles, "role", role) {
 				return false, fail.With(255, "ACL update failed: role '%s' does not exist", role)
 			}
 			for _, name := range who {
@@ -377,21 +377,21 @@ func apiACLUpdate(h *node.Node, p schema.Params) (any, error) {
 func (u *userConfig) members(p schema.Params) ([]string, error) {
 	var who []string
 	for _, g := range schema.SplitList(p["groups"]) {
-		if !has(u.groups, "group", g) {
+		if !definesName(u.groups, "group", g) {
 			return nil, fail.With(255, "ACL update failed: group '%s' does not exist", g)
 		}
 		who = append(who, "@"+g)
 	}
 
 	for _, name := range schema.SplitList(p["users"]) {
-		if name != "root@pam" && !has(u.users, "user", name) {
+		if name != "root@pam" && !definesName(u.users, "user", name) {
 			return nil, fail.With(255, "ACL update failed: user '%s' does not exist", name)
 		}
 		who = append(who, name)
 	}
 
 	for _, token := range schema.SplitList(p["tokens"]) {
-		if !has(u.users, "token", token) {
+		if !definesName(u.users, "token", token) {
 			user, name, _ := strings.Cut(token, "!")
 			return nil, fail.With(255, "ACL update failed: no such token '%s' for user '%s'", name, user)
 		}

@@ -37,9 +37,9 @@ type Faults struct {
 // hangPoll is how often a hung program checks whether it may go on.
 const hangPoll = 50 * time.Millisecond
 
-// failing is the refusal of a command that is to fail. All commands that change a VM
+// injectedFailure is the refusal of a command that is to fail. All commands that change a VM
 // take its lock first, so this is what a host says whose /run is full.
-func (r *Call) failing(lock string) error {
+func (r *Call) injectedFailure(lock string) error {
 	for _, f := range r.cfg.Faults.Fail {
 		if f == "*" || f == r.Verb {
 			return fail.With(28, "can't lock file '%s' - can't open file - No space left on device", lock)

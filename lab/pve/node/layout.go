@@ -81,21 +81,21 @@ func (h *Node) makeFolders() error {
 	}
 
 	if h.cfg.Own {
-		return errors.Join(link("/", filepath.Join(h.dir, "root")), link(h.dir, disk.OwnHost))
+		return errors.Join(replaceSymlink("/", filepath.Join(h.dir, "root")), replaceSymlink(h.dir, disk.OwnHost))
 	}
 	if err := errors.Join(os.MkdirAll(h.Path("bin"), 0o755), os.MkdirAll(h.Path("boot"), 0o755)); err != nil {
 		return err
 	}
 	// Only here: a machine keeps its real shell.
-	if err := errors.Join(link(h.cfg.Binary, h.Path("bin/sh")), ReplaceFile(h.Path("boot/vmlinuz-"+h.Kernel()), nil, 0o644)); err != nil {
+	if err := errors.Join(replaceSymlink(h.cfg.Binary, h.Path("bin/sh")), ReplaceFile(h.Path("boot/vmlinuz-"+h.Kernel()), nil, 0o644)); err != nil {
 		return err
 	}
 	// As on Debian: /var/run and /var/lock lead to /run.
-	return errors.Join(link("../run", h.Path("var/run")), link("../run/lock", h.Path("var/lock")))
+	return errors.Join(replaceSymlink("../run", h.Path("var/run")), replaceSymlink("../run/lock", h.Path("var/lock")))
 }
 
-// link makes a symbolic link, replacing another one.
-func link(target, path string) error {
+// replaceSymlink makes a symbolic link, replacing another one.
+func replaceSymlink(target, path string) error {
 	if got, err := os.Readlink(path); err == nil && got == target {
 		return nil
 	}
@@ -114,7 +114,7 @@ func (h *Node) linkPrograms() error {
 		links = append(links, programs...)
 	}
 	for _, p := range links {
-		if err := link(h.cfg.Binary, h.Path(p)); err != nil {
+		if err := replaceSymlink(h.cfg.Binary, h.Path(p)); err != nil {
 			return err
 		}
 	}
@@ -139,7 +139,7 @@ func (h *Node) MountPmxcfs() error {
 		return err
 	}
 	for _, name := range pveFiles {
-		if err := link(filepath.Join(rel, name), filepath.Join(pve, name)); err != nil {
+		if err := replaceSymlink(filepath.Join(rel, name), filepath.Join(pve, name)); err != nil {
 			return err
 		}
 	}
@@ -149,7 +149,7 @@ func (h *Node) MountPmxcfs() error {
 		"local": node, "qemu-server": filepath.Join(node, "qemu-server"), "lxc": filepath.Join(node, "lxc"),
 		".members": filepath.Join(rel, ".members."+h.cfg.NodeName),
 	} {
-		if err := link(target, filepath.Join(pve, name)); err != nil {
+		if err := replaceSymlink(target, filepath.Join(pve, name)); err != nil {
 			return err
 		}
 	}

@@ -10,14 +10,14 @@ import (
 	"github.com/homeiac/homelab/lab/pve/fail"
 )
 
-// lockWait is how long a program waits for another's lock.
-const lockWait = 10 * time.Second
+// lockTimeout is how long a program waits for another's lock.
+const lockTimeout = 10 * time.Second
 
 // WithLock runs work under the VM's lock. A lock that stays busy ends with exit
 // code 4 outside a task.
 func (r *Call) WithLock(vmid string, work func() error) error {
 	path := "/var/lock/qemu-server/lock-" + vmid + ".conf"
-	if err := r.failing(path); err != nil {
+	if err := r.injectedFailure(path); err != nil {
 		return err
 	}
 	return r.withFlock(path, vmid, work)
@@ -56,7 +56,7 @@ func (r *Call) flock(f *os.File, path, vmid string) error {
 		})
 	}()
 
-	for r.clock.Now().Sub(start) < lockWait {
+	for r.clock.Now().Sub(start) < lockTimeout {
 		if err := r.clock.Sleep(r.ctx, 20*time.Millisecond); err != nil {
 			return err
 		}

@@ -13,18 +13,18 @@ import (
 	"strings"
 )
 
-func (h *Node) link(name string, elem ...string) string {
+func (h *Node) netDevicePath(name string, elem ...string) string {
 	return h.Path(append([]string{"sys/class/net", name}, elem...)...)
 }
 
 // HasLink says whether the host has an interface.
 func (h *Node) HasLink(name string) bool {
-	_, err := os.Stat(h.link(name))
+	_, err := os.Stat(h.netDevicePath(name))
 	return err == nil
 }
 
 func (h *Node) linkFile(name, file string) string {
-	data, _ := os.ReadFile(h.link(name, file))
+	data, _ := os.ReadFile(h.netDevicePath(name, file))
 	return strings.TrimSpace(string(data))
 }
 
@@ -58,7 +58,7 @@ func (h *Node) PlugRefusal(bridge, tag, trunks string) string {
 
 // PhysicalPorts are a bridge's ports that are no guest's.
 func (h *Node) PhysicalPorts(bridge string) []string {
-	entries, err := os.ReadDir(h.link(bridge, "brif"))
+	entries, err := os.ReadDir(h.netDevicePath(bridge, "brif"))
 	if err != nil {
 		return nil
 	}
@@ -73,7 +73,7 @@ func (h *Node) PhysicalPorts(bridge string) []string {
 
 // writeLink makes the files of one interface in sys/class/net.
 func (h *Node) writeLink(name string, mtu int, up bool) error {
-	if err := os.MkdirAll(h.link(name), 0o755); err != nil {
+	if err := os.MkdirAll(h.netDevicePath(name), 0o755); err != nil {
 		return err
 	}
 
@@ -85,7 +85,7 @@ func (h *Node) writeLink(name string, mtu int, up bool) error {
 	}
 	address, _ := netip.ParseAddr(h.cfg.Address) // New has set it
 	for file, text := range map[string]string{"operstate": state, "carrier": carrier, "mtu": strconv.Itoa(mtu), "address": MAC(address).String()} {
-		if err := os.WriteFile(h.link(name, file), []byte(text+"\n"), 0o644); err != nil {
+		if err := os.WriteFile(h.netDevicePath(name, file), []byte(text+"\n"), 0o644); err != nil {
 			return err
 		}
 	}
@@ -136,7 +136,7 @@ func (h *Node) writeBridges() error {
 	}
 	for _, e := range entries {
 		if !slices.Contains(keep, e.Name()) && !strings.HasPrefix(e.Name(), "tap") {
-			if err := os.RemoveAll(h.link(e.Name())); err != nil {
+			if err := os.RemoveAll(h.netDevicePath(e.Name())); err != nil {
 				return err
 			}
 		}
@@ -164,12 +164,12 @@ func (h *Node) writeBridge(b BridgeConfig, mtu int) error {
 	if b.Down {
 		flags = "0x1002"
 	}
-	if err := os.WriteFile(h.link(b.Name, "flags"), []byte(flags+"\n"), 0o644); err != nil {
+	if err := os.WriteFile(h.netDevicePath(b.Name, "flags"), []byte(flags+"\n"), 0o644); err != nil {
 		return err
 	}
 
 	for _, d := range []string{"bridge", "brif"} {
-		if err := os.MkdirAll(h.link(b.Name, d), 0o755); err != nil {
+		if err := os.MkdirAll(h.netDevicePath(b.Name, d), 0o755); err != nil {
 			return err
 		}
 	}
@@ -177,13 +177,13 @@ func (h *Node) writeBridge(b BridgeConfig, mtu int) error {
 	if b.VLANAware {
 		vlan = "1"
 	}
-	if err := os.WriteFile(h.link(b.Name, "bridge/vlan_filtering"), []byte(vlan+"\n"), 0o644); err != nil {
+	if err := os.WriteFile(h.netDevicePath(b.Name, "bridge/vlan_filtering"), []byte(vlan+"\n"), 0o644); err != nil {
 		return err
 	}
 
 	for _, p := range h.PhysicalPorts(b.Name) {
 		if !slices.Contains(b.Ports, p) {
-			if err := os.Remove(h.link(b.Name, "brif", p)); err != nil {
+			if err := os.Remove(h.netDevicePath(b.Name, "brif", p)); err != nil {
 				return err
 			}
 		}
@@ -192,7 +192,7 @@ func (h *Node) writeBridge(b BridgeConfig, mtu int) error {
 		if err := h.writeLink(p, mtu, !b.Down); err != nil {
 			return err
 		}
-		if err := link(filepath.Join("../..", p), h.link(b.Name, "brif", p)); err != nil {
+		if err := replaceSymlink(filepath.Join("../..", p), h.netDevicePath(b.Name, "brif", p)); err != nil {
 			return err
 		}
 	}
@@ -220,7 +220,7 @@ func (h *Node) TapOwner(tap, vmid string) int {
 
 // RemoveTaps takes away a VM's taps, unless a live kvm holds them.
 func (h *Node) RemoveTaps(vmid string) error {
-	taps, err := filepath.Glob(h.link("tap" + vmid + "i*"))
+	taps, err := filepath.Glob(h.netDevicePath("tap" + vmid + "i*"))
 	if err != nil {
 		return err
 	}
@@ -235,7 +235,7 @@ func (h *Node) RemoveTaps(vmid string) error {
 
 // Unplug removes a tap interface, also from its bridge.
 func (h *Node) Unplug(tap string) error {
-	ports, err := filepath.Glob(h.link("*", "brif", tap))
+	ports, err := filepath.Glob(h.netDevicePath("*", "brif", tap))
 	if err != nil {
 		return err
 	}
@@ -245,7 +245,7 @@ func (h *Node) Unplug(tap string) error {
 			errs = errors.Join(errs, err)
 		}
 	}
-	return errors.Join(errs, os.RemoveAll(h.link(tap)))
+	return errors.Join(errs, os.RemoveAll(h.netDevicePath(tap)))
 }
 
 // PlugTap makes the tap interface of a VM's NIC and puts it on a bridge. A machine by itself
@@ -257,11 +257,11 @@ func (h *Node) PlugTap(tap, bridge string, up bool) error {
 	if err := h.writeLink(tap, h.BridgeMTU(bridge), up); err != nil {
 		return err
 	}
-	if err := os.WriteFile(h.link(tap, "operstate"), []byte("unknown\n"), 0o644); err != nil {
+	if err := os.WriteFile(h.netDevicePath(tap, "operstate"), []byte("unknown\n"), 0o644); err != nil {
 		return err
 	}
 	if h.linkFile(bridge, "bridge/vlan_filtering") == "" {
 		return nil // sysfs does not list the ports of Open vSwitch
 	}
-	return link(filepath.Join("../..", tap), h.link(bridge, "brif", tap))
+	return replaceSymlink(filepath.Join("../..", tap), h.netDevicePath(bridge, "brif", tap))
 }

@@ -93,10 +93,10 @@ func (h *Node) SetCorosync(runs bool) error {
 // Votes says whether corosync runs on the host.
 func (h *Node) Votes() bool {
 	s, err := ReadClusterState(h.Pmxcfs())
-	return err == nil && s.votes(h.cfg.NodeName)
+	return err == nil && s.hasVote(h.cfg.NodeName)
 }
 
-func (s *ClusterState) votes(node string) bool {
+func (s *ClusterState) hasVote(node string) bool {
 	return !slices.ContainsFunc(s.Nodes, func(n clusterNode) bool { return n.Name == node && n.NoCorosync })
 }
 
@@ -304,7 +304,7 @@ func (h *Node) Mounted() bool {
 // Quorate says whether the cluster has a quorum.
 func (h *Node) Quorate() bool {
 	s, err := ReadClusterState(h.Pmxcfs())
-	return err == nil && s.Quorate && s.votes(h.cfg.NodeName)
+	return err == nil && s.Quorate && s.hasVote(h.cfg.NodeName)
 }
 
 // WhereIs tells the node and type of a guest anywhere in the cluster.

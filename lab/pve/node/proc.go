@@ -122,7 +122,7 @@ func (h *Node) runningMemory() int64 {
 	}
 	for _, vmid := range ids {
 		if pid := h.Running(vmid); pid != 0 {
-			sum += schema.IntOr(argument(argvOf(pid), "-m"), 0) << 20
+			sum += schema.IntOr(optionValue(argvOf(pid), "-m"), 0) << 20
 		}
 	}
 	return sum

@@ -124,8 +124,8 @@ func argvOf(pid int) []string {
 	return strings.Split(strings.TrimSuffix(string(data), "\x00"), "\x00")
 }
 
-// argument is the value after an option of a command line, or "".
-func argument(argv []string, option string) string {
+// optionValue is the value after an option of a command line, or "".
+func optionValue(argv []string, option string) string {
 	if i := slices.Index(argv, option); i > 0 && i+1 < len(argv) {
 		return argv[i+1]
 	}
@@ -135,5 +135,5 @@ func argument(argv []string, option string) string {
 // IsKVM says whether a process is the kvm of a VM of this host.
 func (h *Node) IsKVM(pid int, vmid string) bool {
 	argv := argvOf(pid)
-	return argv != nil && argv[0] == h.Path("usr/bin/kvm") && argument(argv, "-pidfile") == PIDFileArg(vmid)
+	return argv != nil && argv[0] == h.Path("usr/bin/kvm") && optionValue(argv, "-pidfile") == PIDFileArg(vmid)
 }

@@ -35,7 +35,7 @@ func (r *Call) Task(typ, id string, work func(*Call) error) error {
 	}
 
 	t := *r
-	both := io.MultiWriter(lenient{r.Out}, log)
+	both := io.MultiWriter(lenientWriter{r.Out}, log)
 	t.Out = both
 	t.warn = both
 	t.InTask = true
@@ -67,10 +67,10 @@ func (r *Call) Task(typ, id string, work func(*Call) error) error {
 	return nil
 }
 
-// lenient drops what cannot be written: a task goes on when nobody reads.
-type lenient struct{ w io.Writer }
+// lenientWriter drops what cannot be written: a task goes on when nobody reads.
+type lenientWriter struct{ w io.Writer }
 
-func (l lenient) Write(p []byte) (int, error) {
+func (l lenientWriter) Write(p []byte) (int, error) {
 	_, _ = l.w.Write(p)
 	return len(p), nil
 }
@@ -111,7 +111,7 @@ type activeTask struct {
 	status string
 }
 
-func (a activeTask) running() bool { return a.end == "" }
+func (a activeTask) isRunning() bool { return a.end == "" }
 
 func (a activeTask) pid() (pid int, start int64) {
 	f := strings.Split(a.upid, ":")
@@ -124,7 +124,7 @@ func (a activeTask) pid() (pid int, start int64) {
 }
 
 func (a activeTask) String() string {
-	if a.running() {
+	if a.isRunning() {
 		return a.upid + " 0\n"
 	}
 	return fmt.Sprintf("%s 1 %s %s\n", a.upid, a.end, a.status)
@@ -152,7 +152,7 @@ func (h *Node) setActive(upid, status string) error {
 	list = slices.DeleteFunc(list, func(a activeTask) bool { return a.upid == upid })
 	for i, a := range list {
 		pid, start := a.pid()
-		if a.running() && processEnded(pid, start) {
+		if a.isRunning() && processEnded(pid, start) {
 			list[i].end = end
 			list[i].status = "unexpected status"
 			list[i].saved = true
@@ -172,7 +172,7 @@ func (h *Node) setActive(upid, status string) error {
 	var b strings.Builder
 	finished := 0
 	for _, a := range list {
-		if !a.running() {
+		if !a.isRunning() {
 			finished++
 			if finished > maxActive {
 				continue
@@ -240,7 +240,7 @@ func (h *Node) TasksOf(vmid string, types ...string) ([]Task, error) {
 	var found []Task
 	for _, a := range list {
 		f := strings.Split(a.upid, ":")
-		if !a.running() || len(f) < 7 || !slices.Contains(types, f[5]) || f[6] != vmid {
+		if !a.isRunning() || len(f) < 7 || !slices.Contains(types, f[5]) || f[6] != vmid {
 			continue
 		}
 		if pid, start := a.pid(); ProcessStart(pid) == start {

@@ -52,7 +52,7 @@ func (r *VMs) GuestResource(id string, g node.ClusterGuest) map[string]any {
 	if g.Node != r.Config().NodeName || g.Type != "qemu" {
 		return m
 	}
-	c, err := r.load(id)
+	c, err := r.loadConfig(id)
 	if err != nil {
 		return m
 	}
@@ -76,10 +76,10 @@ func (r *VMs) GuestResource(id string, g node.ClusterGuest) map[string]any {
 
 // setTask is qm set as a task, as POST does it.
 func (r *VMs) setTask(p schema.Params) error {
-	if _, err := r.load(p["vmid"]); err != nil {
+	if _, err := r.loadConfig(p["vmid"]); err != nil {
 		return err
 	}
-	return r.task("qmconfig", p["vmid"], func(t *VMs) error { return t.set(p) })
+	return r.runTask("qmconfig", p["vmid"], func(t *VMs) error { return t.set(p) })
 }
 
 func (r *VMs) apiGuests(p schema.Params) (any, error) {
@@ -96,7 +96,7 @@ func (r *VMs) Statuses(full bool) ([]map[string]any, error) {
 	ids, err := r.Guests()
 	var list []map[string]any
 	for _, id := range ids {
-		if c, err := r.load(id); err == nil {
+		if c, err := r.loadConfig(id); err == nil {
 			list = append(list, r.vmStatus(id, c, full))
 		}
 	}
@@ -104,7 +104,7 @@ func (r *VMs) Statuses(full bool) ([]map[string]any, error) {
 }
 
 func (r *VMs) apiCurrent(p schema.Params) (any, error) {
-	c, err := r.load(p["vmid"])
+	c, err := r.loadConfig(p["vmid"])
 	if err != nil {
 		return nil, err
 	}
@@ -117,19 +117,19 @@ func (r *VMs) apiCurrent(p schema.Params) (any, error) {
 }
 
 func (r *VMs) apiConfig(p schema.Params) (any, error) {
-	c, err := r.load(p["vmid"])
+	c, err := r.loadConfig(p["vmid"])
 	if err != nil {
 		return nil, err
 	}
 	m := map[string]any{"digest": c.digest}
-	for k, v := range c.shown(p.On("current")) {
+	for k, v := range c.apiView(p.On("current")) {
 		m[k] = v
 	}
 	return m, nil
 }
 
 func (r *VMs) apiPending(p schema.Params) (any, error) {
-	c, err := r.load(p["vmid"])
+	c, err := r.loadConfig(p["vmid"])
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +158,7 @@ func (r *VMs) apiPending(p schema.Params) (any, error) {
 }
 
 func (r *VMs) apiSnapshots(p schema.Params) (any, error) {
-	c, err := r.load(p["vmid"])
+	c, err := r.loadConfig(p["vmid"])
 	if err != nil {
 		return nil, err
 	}
@@ -187,10 +187,10 @@ func (r *VMs) apiSnapshots(p schema.Params) (any, error) {
 // consoleTask is what stands behind a console on Proxmox's web page: a task that
 // runs for as long as somebody looks. Here it waits for a signal.
 func (r *VMs) consoleTask(typ, vmid string) error {
-	if _, err := r.load(vmid); err != nil {
+	if _, err := r.loadConfig(vmid); err != nil {
 		return err
 	}
-	return r.task(typ, vmid, func(t *VMs) error {
+	return r.runTask(typ, vmid, func(t *VMs) error {
 		t.Printf("starting %s %s\n", typ, t.UPID)
 		<-t.Context().Done()
 		return nil

@@ -24,7 +24,7 @@ const backupConf = "qemu-server.conf"
 // inBackup reports whether vzdump copies a drive.
 func (d drive) inBackup() bool {
 	id, _ := schema.SplitVolume(d.file)
-	return id != "" && !d.cdrom() && d.opts["backup"] != "0"
+	return id != "" && !d.isCDROM() && d.opts["backup"] != "0"
 }
 
 // DumpToStorage is vzdump. The archive is the saved configuration, and the backup's folder is beside it.
@@ -44,7 +44,7 @@ func (r *VMs) DumpToStorage(p schema.Params) error {
 	}
 
 	archive := r.Path(v.Path())
-	return r.task("vzdump", p["vmid"], func(t *VMs) error {
+	return r.runTask("vzdump", p["vmid"], func(t *VMs) error {
 		t.Printf("INFO: creating vzdump archive '%s'\n", v.Path())
 		if err := t.Dump(p["vmid"], disk.Tree(archive)); err != nil {
 			return err
@@ -73,7 +73,7 @@ func (r *VMs) findRunningOS(vmid string) int {
 // Dump replaces the backup in dir, which is a path of the lab's machine.
 func (r *VMs) Dump(vmid, dir string) error {
 	return r.WithLock(vmid, func() error {
-		c, err := r.load(vmid)
+		c, err := r.loadConfig(vmid)
 		if err != nil {
 			return err
 		}
@@ -143,7 +143,7 @@ func (r *VMs) Restore(vmid, dir string, p schema.Params) error {
 		c.main.renewIdentity()
 	}
 
-	return r.task("qmrestore", vmid, func(t *VMs) error {
+	return r.runTask("qmrestore", vmid, func(t *VMs) error {
 		err := t.WithLock(vmid, func() error {
 			if err := t.clearForRestore(vmid, c.main); err != nil {
 				return err
@@ -164,7 +164,7 @@ func (r *VMs) Restore(vmid, dir string, p schema.Params) error {
 // restoreDrives puts the drives on the target storage, or else on their old ones. The VM's configuration is a stub until
 // all are there.
 func (r *VMs) restoreDrives(vmid, dir, target string, c *conf) error {
-	err := r.store(vmid, parseConf(vmid, []byte("memory: 128")))
+	err := r.storeConfig(vmid, parseConf(vmid, []byte("memory: 128")))
 	if err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func (r *VMs) restoreDrives(vmid, dir, target string, c *conf) error {
 		switch {
 		case d.cloudInit():
 			d.file = storeID + ":cloudinit"
-			err = r.makeCloudInit(vmid, section{}, &d, new(made))
+			err = r.makeCloudInit(vmid, section{}, &d, new(createdVolumes))
 		case d.inBackup():
 			err = r.restoreDisk(vmid, storeID, &d, filepath.Join(dir, d.key))
 		case d.opts["backup"] == "0": // its line becomes a comment, and so a part of the description
@@ -188,7 +188,7 @@ func (r *VMs) restoreDrives(vmid, dir, target string, c *conf) error {
 		}
 		c.main[d.key] = d.String()
 	}
-	return r.store(vmid, c)
+	return r.storeConfig(vmid, c)
 }
 
 // checkRestore refuses a restore before its task begins.
@@ -197,7 +197,7 @@ func (r *VMs) checkRestore(vmid string, force bool) error {
 	if err := r.CheckQuorum(); err != nil || !exists {
 		return err
 	}
-	old, err := r.load(vmid)
+	old, err := r.loadConfig(vmid)
 	switch {
 	case err != nil || !force:
 		return fail.With(255, "unable to restore VM %s - VM %[1]s already exists on node '%s'", vmid, g.Node)
@@ -214,7 +214,7 @@ func (r *VMs) clearForRestore(vmid string, saved section) error {
 	if _, exists := r.WhereIs(vmid); !exists {
 		return nil
 	}
-	old, err := r.load(vmid)
+	old, err := r.loadConfig(vmid)
 	if err != nil {
 		return err
 	}

@@ -114,7 +114,7 @@ func (r *VMs) handOver(vmid string, c *conf, target string) error {
 	if err := r.RemovePVE(r.confName(vmid)); err != nil {
 		return err
 	}
-	return New(other.NewCall(r.Context(), r.Stdin, r.Out, r.Out)).store(vmid, c)
+	return New(other.NewCall(r.Context(), r.Stdin, r.Out, r.Out)).storeConfig(vmid, c)
 }
 
 // checkCloneDisks refuses disks whose storage cannot copy or clone them.
@@ -166,7 +166,7 @@ func (r *VMs) cloneLocked(s section, p schema.Params, full bool) error {
 	m, err := r.cloneDrives(s, n, p, full)
 	if err == nil {
 		delete(n.main, "lock")
-		err = r.store(newid, n)
+		err = r.storeConfig(newid, n)
 	}
 	if err == nil && p["target"] != "" {
 		err = r.handOver(newid, n, p["target"])
@@ -199,8 +199,8 @@ func (r *VMs) cloneFirewall(vmid, newid string) error {
 
 // cloneDrives copies the drives. After each the configuration is written, with all
 // settings and its lock.
-func (r *VMs) cloneDrives(s section, n *conf, p schema.Params, full bool) (made, error) {
-	var m made
+func (r *VMs) cloneDrives(s section, n *conf, p schema.Params, full bool) (createdVolumes, error) {
+	var m createdVolumes
 	for _, d := range s.drives() {
 		id, _ := schema.SplitVolume(d.file)
 		if id != "" {
@@ -230,7 +230,7 @@ func (r *VMs) cloneDrives(s section, n *conf, p schema.Params, full bool) (made,
 
 		r.Reached("clone copied")
 		n.main[d.key] = d.String()
-		if err := r.store(p["newid"], n); err != nil {
+		if err := r.storeConfig(p["newid"], n); err != nil {
 			return m, err
 		}
 		r.Reached("clone drive")
@@ -261,7 +261,7 @@ func (r *VMs) cloneSettings(s, main section, p schema.Params) {
 }
 
 // cloneFull copies one drive's volume into a volume of the new VM.
-func (r *VMs) cloneFull(d *drive, p schema.Params, m *made) error {
+func (r *VMs) cloneFull(d *drive, p schema.Params, m *createdVolumes) error {
 	r.Printf("create full clone of drive %s (%s)\n", d.key, d.file)
 	src, err := r.ExistingVolume(d.file)
 	if err != nil {
@@ -316,7 +316,7 @@ func (r *VMs) cloneFull(d *drive, p schema.Params, m *made) error {
 }
 
 // cloneLinked makes a volume that stands on a template's.
-func (r *VMs) cloneLinked(d *drive, newid string, m *made) error {
+func (r *VMs) cloneLinked(d *drive, newid string, m *createdVolumes) error {
 	base, err := r.ExistingVolume(d.file)
 	if err != nil {
 		return err
@@ -385,13 +385,13 @@ func (r *VMs) template(p schema.Params) error {
 // (PVE::QemuServer::template_create).
 func (r *VMs) templateLocked(vmid, only string, c *conf) error {
 	c.main["template"] = "1"
-	if err := r.store(vmid, c); err != nil {
+	if err := r.storeConfig(vmid, c); err != nil {
 		return err
 	}
 	r.Reached("template marked")
 
 	for _, d := range c.main.drives() {
-		if wanted := only == "" || d.key == only; !wanted || d.cdrom() {
+		if wanted := only == "" || d.key == only; !wanted || d.isCDROM() {
 			continue
 		}
 		v, err := r.ExistingVolume(d.file)
@@ -413,7 +413,7 @@ func (r *VMs) templateLocked(vmid, only string, c *conf) error {
 
 		d.file = base.ID
 		c.main[d.key] = d.String()
-		if err := r.store(vmid, c); err != nil {
+		if err := r.storeConfig(vmid, c); err != nil {
 			return err
 		}
 	}

@@ -39,9 +39,9 @@ func (c *conf) cloudInitDrive() (drive, bool) {
 	return drive{}, false
 }
 
-// generate makes the four documents from a configuration. With custom false
+// generateCloudInit makes the four documents from a configuration. With custom false
 // it ignores cicustom, as qm cloudinit dump does.
-func (r *VMs) generate(vmid string, s section, custom bool) (disk.CloudInit, error) {
+func (r *VMs) generateCloudInit(vmid string, s section, custom bool) (disk.CloudInit, error) {
 	ci := disk.CloudInit{UserData: userData(vmid, s), NetworkConfig: networkConfig(r.withHostDNS(s))}
 	if custom && s["cicustom"] != "" {
 		files, _ := schema.ParseList("pve-qm-cicustom", "cicustom", s["cicustom"])
@@ -227,7 +227,7 @@ func (r *VMs) makeISO(vmid string, c *conf) error {
 	if !ok {
 		return nil
 	}
-	ci, err := r.generate(vmid, c.main, true)
+	ci, err := r.generateCloudInit(vmid, c.main, true)
 	if err != nil {
 		return err
 	}
@@ -285,11 +285,11 @@ func (c *conf) noteCloudInit(key, old, now string) {
 
 // cloudInitDump is qm cloudinit dump.
 func (r *VMs) cloudInitDump(p schema.Params) error {
-	c, err := r.load(p["vmid"])
+	c, err := r.loadConfig(p["vmid"])
 	if err != nil {
 		return err
 	}
-	ci, err := r.generate(p["vmid"], c.main, false)
+	ci, err := r.generateCloudInit(p["vmid"], c.main, false)
 	if err != nil {
 		return err
 	}
@@ -308,13 +308,13 @@ func (r *VMs) cloudInitUpdate(p schema.Params) error {
 		if _, ok := c.cloudInitDrive(); !ok {
 			return nil
 		}
-		return errors.Join(r.makeISO(vmid, c), r.store(vmid, c))
+		return errors.Join(r.makeISO(vmid, c), r.storeConfig(vmid, c))
 	})
 }
 
 // cloudInitPending is qm cloudinit pending.
 func (r *VMs) cloudInitPending(p schema.Params) error {
-	c, err := r.load(p["vmid"])
+	c, err := r.loadConfig(p["vmid"])
 	if err != nil {
 		return err
 	}

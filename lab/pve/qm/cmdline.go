@@ -135,7 +135,7 @@ func (r *VMs) driveArgs(s section) (args, throttles []string, err error) {
 	scsi := false
 	for _, d := range s.drives() {
 		kind := "hd"
-		if d.cdrom() {
+		if d.isCDROM() {
 			kind = "cd"
 		}
 		if d.file == "none" || d.file == "cdrom" {
@@ -149,7 +149,7 @@ func (r *VMs) driveArgs(s section) (args, throttles []string, err error) {
 		}
 		throttles = append(throttles, "-object",
 			fmt.Sprintf(`{"id":"throttle-drive-%s","limits":{},"qom-type":"throttle-group"}`, d.key))
-		args = append(args, "-blockdev", blockdev(d, v))
+		args = append(args, "-blockdev", blockdevJSON(d, v))
 
 		var device string
 		switch {
@@ -159,7 +159,7 @@ func (r *VMs) driveArgs(s section) (args, throttles []string, err error) {
 				scsi = true
 			}
 			device = fmt.Sprintf("scsi-%s,bus=scsihw0.0,channel=0,scsi-id=0,lun=%s,drive=drive-%s,id=%s,device_id=drive-%s", kind, strings.TrimPrefix(d.key, "scsi"), d.key, d.key, d.key)
-		case d.cdrom() && strings.HasPrefix(d.key, "ide"):
+		case d.isCDROM() && strings.HasPrefix(d.key, "ide"):
 			device = fmt.Sprintf("ide-cd,bus=ide.1,unit=0,drive=drive-%s,id=%s", d.key, d.key)
 		case strings.HasPrefix(d.key, "virtio"):
 			device = fmt.Sprintf("virtio-blk-pci,drive=drive-%s,id=%s", d.key, d.key)
@@ -172,7 +172,7 @@ func (r *VMs) driveArgs(s section) (args, throttles []string, err error) {
 		if i, ok := boot[d.key]; ok {
 			device += ",bootindex=" + strconv.Itoa(i)
 		}
-		if !d.cdrom() {
+		if !d.isCDROM() {
 			device += ",write-cache=on"
 		}
 		args = append(args, "-device", device)
@@ -180,9 +180,9 @@ func (r *VMs) driveArgs(s section) (args, throttles []string, err error) {
 	return args, throttles, nil
 }
 
-// blockdev is the JSON that PVE 9 gives QEMU for a drive.
-func blockdev(d drive, v *storage.Volume) string {
-	ro := d.cdrom()
+// blockdevJSON is the JSON that PVE 9 gives QEMU for a drive.
+func blockdevJSON(d drive, v *storage.Volume) string {
+	ro := d.isCDROM()
 	node := fmt.Sprintf("%08x%023x", crc32.ChecksumIEEE([]byte(d.file)), crc32.ChecksumIEEE([]byte(d.key)))
 	cache := map[string]any{"direct": !ro, "no-flush": false}
 	driver := "file"

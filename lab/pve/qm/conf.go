@@ -150,8 +150,8 @@ func (s section) format(b *strings.Builder) {
 	}
 }
 
-// load reads the configuration of a VM on this node.
-func (r *VMs) load(vmid string) (*conf, error) {
+// loadConfig reads the configuration of a VM on this node.
+func (r *VMs) loadConfig(vmid string) (*conf, error) {
 	data, err := os.ReadFile(r.ConfPath(vmid))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fail.With(2, "Configuration file 'nodes/%s/qemu-server/%s.conf' does not exist", r.Config().NodeName, vmid)
@@ -164,7 +164,7 @@ func (r *VMs) load(vmid string) (*conf, error) {
 
 // loadUnlocked is like load, but refuses a VM that has a lock in its configuration.
 func (r *VMs) loadUnlocked(vmid string) (*conf, error) {
-	c, err := r.load(vmid)
+	c, err := r.loadConfig(vmid)
 	if err != nil {
 		return nil, err
 	}
@@ -176,9 +176,9 @@ func (r *VMs) confName(vmid string) string {
 	return "nodes/" + r.Config().NodeName + "/qemu-server/" + vmid + ".conf"
 }
 
-// store writes a VM's configuration and reads it back, as the real code does
+// storeConfig writes a VM's configuration and reads it back, as the real code does
 // between its steps: what an empty value becomes on the way shows later.
-func (r *VMs) store(vmid string, c *conf) error {
+func (r *VMs) storeConfig(vmid string, c *conf) error {
 	text := c.format()
 	if err := r.WritePVE(r.confName(vmid), []byte(text)); err != nil {
 		return err

@@ -52,11 +52,11 @@ func (r *VMs) create(p schema.Params) error {
 		return err
 	}
 
-	if err := r.WithLock(vmid, func() error { return r.reserve(vmid) }); err != nil {
+	if err := r.WithLock(vmid, func() error { return r.reserveVMID(vmid) }); err != nil {
 		return err
 	}
-	return r.task("qmcreate", vmid, func(t *VMs) error {
-		if err := t.WithLock(vmid, func() error { return t.build(vmid, p) }); err != nil {
+	return r.runTask("qmcreate", vmid, func(t *VMs) error {
+		if err := t.WithLock(vmid, func() error { return t.createDisksAndConfig(vmid, p) }); err != nil {
 			return err
 		}
 		if p.On("start") {
@@ -67,8 +67,8 @@ func (r *VMs) create(p schema.Params) error {
 	})
 }
 
-// reserve writes the configuration that claims the VMID.
-func (r *VMs) reserve(vmid string) error {
+// reserveVMID writes the configuration that claims the VMID.
+func (r *VMs) reserveVMID(vmid string) error {
 	if err := node.Refresh(r.Pmxcfs()); err != nil {
 		return err
 	}
@@ -78,14 +78,14 @@ func (r *VMs) reserve(vmid string) error {
 	}
 	c := newConf()
 	c.main["lock"] = "create"
-	return r.store(vmid, c)
+	return r.storeConfig(vmid, c)
 }
 
-func (r *VMs) build(vmid string, p schema.Params) error {
+func (r *VMs) createDisksAndConfig(vmid string, p schema.Params) error {
 	values, m, _, err := r.createDisks(vmid, section{}, p)
 	if err == nil {
 		r.Reached("create disks")
-		err = r.finish(vmid, p, values)
+		err = r.writeNewConfig(vmid, p, values)
 	}
 	if err == nil {
 		return cluster.JoinPool(r.Node, vmid, p["pool"])
@@ -100,7 +100,7 @@ func (r *VMs) build(vmid string, p schema.Params) error {
 // notStored are parameters of create, set and clone that are no settings.
 var notStored = strings.Fields("vmid archive force live-restore pool start storage unique bwlimit delete revert digest skiplock background_delay import-working-storage ha-managed")
 
-func (r *VMs) finish(vmid string, p schema.Params, drives section) error {
+func (r *VMs) writeNewConfig(vmid string, p schema.Params, drives section) error {
 	r.giveMACs(p)
 	c := newConf()
 	for k, v := range p {
@@ -109,7 +109,7 @@ func (r *VMs) finish(vmid string, p schema.Params, drives section) error {
 		case drives[k] != "":
 			c.main[k] = drives[k]
 		default:
-			c.main[k] = stored(k, v)
+			c.main[k] = storedValue(k, v)
 		}
 	}
 
@@ -123,7 +123,7 @@ func (r *VMs) finish(vmid string, p schema.Params, drives section) error {
 		c.main["vmgenid"] = randomUUID()
 	}
 	c.main["meta"] = "creation-qemu=" + r.qemuVersion() + ",ctime=" + ctime(r.Now())
-	return r.store(vmid, c)
+	return r.storeConfig(vmid, c)
 }
 
 // qemuVersion is the QEMU that comes with the host's Proxmox.
@@ -134,14 +134,14 @@ func (r *VMs) qemuVersion() string {
 	return "10.0.2"
 }
 
-// stored is a setting's value as Proxmox keeps it.
-func stored(key, value string) string {
+// storedValue is a setting's value as Proxmox keeps it.
+func storedValue(key, value string) string {
 	switch key {
 	case "tags":
 		return normalTags(value)
 	case "cipassword":
 		if !strings.HasPrefix(value, "$") {
-			return cryptSHA256(value, salt())
+			return cryptSHA256(value, randomSalt())
 		}
 	case "cores", "sockets", "balloon", "vcpus", "cpuunits", "shares":
 		if n, err := strconv.ParseInt(value, 10, 64); err == nil {

@@ -8,7 +8,7 @@ import (
 
 const crypt64 = "./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 
-func salt() string {
+func randomSalt() string {
 	b := make([]byte, 8)
 	_, _ = rand.Read(b)
 	for i := range b {

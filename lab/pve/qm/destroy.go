@@ -23,7 +23,7 @@ func (r *VMs) destroy(p schema.Params) error {
 // checkDestroy is what speaks against a destroy; it is looked at before the task and
 // again under the VM's lock.
 func (r *VMs) checkDestroy(vmid string, p schema.Params) error {
-	c, err := r.load(vmid)
+	c, err := r.loadConfig(vmid)
 	if err != nil {
 		return err
 	}
@@ -51,7 +51,7 @@ func (r *VMs) destroyLocked(vmid string, p schema.Params) error {
 	if err := r.checkDestroy(vmid, p); err != nil {
 		return err
 	}
-	c, err := r.load(vmid)
+	c, err := r.loadConfig(vmid)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (r *VMs) destroyLocked(vmid string, p schema.Params) error {
 	// The VMID stays taken until the last step; of the VM nothing is left.
 	left := newConf()
 	left.main["lock"] = "destroyed"
-	if err := r.store(vmid, left); err != nil {
+	if err := r.storeConfig(vmid, left); err != nil {
 		return err
 	}
 
@@ -118,7 +118,7 @@ func (c *conf) volumes() []string {
 	}
 
 	for _, s := range c.sections() {
-		for _, d := range append(s.drives(), s.unused()...) {
+		for _, d := range append(s.drives(), s.unusedVolumes()...) {
 			if !d.realCD() {
 				add(d.file)
 			}

@@ -28,7 +28,7 @@ func (r *VMs) resizeTask(p schema.Params) error {
 
 func (r *VMs) resizeLocked(p schema.Params) error {
 	vmid, key := p["vmid"], p["disk"]
-	c, err := r.load(vmid)
+	c, err := r.loadConfig(vmid)
 	if err != nil {
 		return err
 	}
@@ -43,7 +43,7 @@ func (r *VMs) resizeLocked(p schema.Params) error {
 		return fail.With(255, "disk '%s' does not exist", key)
 	}
 	d := parseDrive(key, c.main[key])
-	if d.cdrom() {
+	if d.isCDROM() {
 		return fail.With(255, "you can't resize a cdrom")
 	}
 	v, err := r.ExistingVolume(d.file)
@@ -67,16 +67,16 @@ func (r *VMs) resizeLocked(p schema.Params) error {
 		return nil
 	}
 
-	if err := r.grow(vmid, d, v, want); err != nil {
+	if err := r.growVolume(vmid, d, v, want); err != nil {
 		return err
 	}
 	d.opts["size"] = schema.FormatSize(want)
 	c.main[key] = d.String()
-	return r.store(vmid, c)
+	return r.storeConfig(vmid, c)
 }
 
-// grow gives the volume its new size; of a running VM QEMU does it.
-func (r *VMs) grow(vmid string, d drive, v *storage.Volume, want int64) error {
+// growVolume gives the volume its new size; of a running VM QEMU does it.
+func (r *VMs) growVolume(vmid string, d drive, v *storage.Volume, want int64) error {
 	path := v.Path()
 	if strings.HasPrefix(v.Name, "base-") {
 		r.Printf("qemu-img: Could not open '%s': Could not open '%s': Operation not permitted\n", path, path)
@@ -88,7 +88,7 @@ func (r *VMs) grow(vmid string, d drive, v *storage.Volume, want int64) error {
 		return err
 	}
 	if r.Running(vmid) != 0 {
-		return r.device(vmid, "block_resize", map[string]any{"node-name": "drive-" + d.key, "size": want})
+		return r.sendDeviceCommand(vmid, "block_resize", map[string]any{"node-name": "drive-" + d.key, "size": want})
 	}
 	if v.Store.Files() {
 		r.Printf("Image resized.\n")
@@ -140,7 +140,7 @@ func (r *VMs) importLocked(vmid string, p schema.Params) error {
 		return err
 	}
 
-	c, err := r.load(vmid)
+	c, err := r.loadConfig(vmid)
 	if err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func (r *VMs) importLocked(vmid string, p schema.Params) error {
 	}
 
 	r.Printf("%s: successfully imported disk '%s'\n", key, v.ID)
-	return r.store(vmid, c)
+	return r.storeConfig(vmid, c)
 }
 
 // unlink is qm disk unlink, which is a qm set --delete.
@@ -198,7 +198,7 @@ func (r *VMs) rescanVM(vmid string, dry bool) error {
 	changed := false
 	for _, d := range c.main.drives() {
 		v, err := r.ExistingVolume(d.file)
-		if err != nil || d.cdrom() || d.opts["size"] == "" {
+		if err != nil || d.isCDROM() || d.opts["size"] == "" {
 			continue
 		}
 		if size := schema.FormatSize(r.VolumeSize(v)); d.opts["size"] != size {
@@ -237,5 +237,5 @@ func (r *VMs) rescanVM(vmid string, dry bool) error {
 	if !changed || dry {
 		return nil
 	}
-	return r.store(vmid, c)
+	return r.storeConfig(vmid, c)
 }

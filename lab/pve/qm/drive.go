@@ -35,14 +35,14 @@ func (d drive) String() string {
 	return strings.Join(parts, ",")
 }
 
-func (d drive) cdrom() bool { return d.opts["media"] == "cdrom" }
+func (d drive) isCDROM() bool { return d.opts["media"] == "cdrom" }
 
 func (d drive) cloudInit() bool {
 	return strings.Contains(d.file, "-cloudinit") || strings.HasSuffix(d.file, ":cloudinit")
 }
 
 // realCD reports whether the drive is a CD other than that of cloud-init.
-func (d drive) realCD() bool { return d.cdrom() && !d.cloudInit() }
+func (d drive) realCD() bool { return d.isCDROM() && !d.cloudInit() }
 
 // drives lists the drives of a section, in Proxmox's order.
 func (s section) drives() []drive {
@@ -55,8 +55,8 @@ func (s section) drives() []drive {
 	return list
 }
 
-// unused lists the unusedN volumes of a section by number.
-func (s section) unused() []drive {
+// unusedVolumes lists the unusedN volumes of a section by number.
+func (s section) unusedVolumes() []drive {
 	var list []drive
 	for i := range 256 {
 		k := "unused" + strconv.Itoa(i)

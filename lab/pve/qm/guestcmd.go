@@ -16,7 +16,7 @@ import (
 
 // withAgent sends a command to the guest agent of a VM that must have one.
 func (r *VMs) withAgent(vmid, command string, arguments any) (any, error) {
-	c, err := r.load(vmid)
+	c, err := r.loadConfig(vmid)
 	if err != nil {
 		return nil, err
 	}
@@ -27,7 +27,7 @@ func (r *VMs) withAgent(vmid, command string, arguments any) (any, error) {
 		return nil, fail.With(255, "No QEMU guest agent configured")
 	}
 
-	raw, err := r.agent(vmid, 10*r.Limits().Agent, command, arguments)
+	raw, err := r.callGuestAgent(vmid, 10*r.Limits().Agent, command, arguments)
 	var q *qmpError
 	switch {
 	case errors.As(err, &q) && strings.ContainsFunc(q.Desc, func(c rune) bool { return c > 255 }):
@@ -194,7 +194,7 @@ func (r *VMs) apiFileWrite(p schema.Params) (any, error) {
 // sendKey is qm sendkey.
 func (r *VMs) sendKey(p schema.Params) error {
 	vmid := p["vmid"]
-	if _, err := r.load(vmid); err != nil {
+	if _, err := r.loadConfig(vmid); err != nil {
 		return err
 	}
 	if r.Running(vmid) == 0 {
@@ -215,7 +215,7 @@ func (r *VMs) sendKey(p schema.Params) error {
 // hmp is qm monitor: lines of standard input go to QEMU's human monitor.
 func (r *VMs) hmp(p schema.Params) error {
 	vmid := p["vmid"]
-	if _, err := r.load(vmid); err != nil {
+	if _, err := r.loadConfig(vmid); err != nil {
 		return err
 	}
 
@@ -250,7 +250,7 @@ func (r *VMs) hmp(p schema.Params) error {
 
 // terminal is qm terminal, as far as it can be refused.
 func (r *VMs) terminal(p schema.Params) error {
-	if _, err := r.load(p["vmid"]); err != nil {
+	if _, err := r.loadConfig(p["vmid"]); err != nil {
 		return err
 	}
 	if r.Running(p["vmid"]) == 0 {
@@ -261,7 +261,7 @@ func (r *VMs) terminal(p schema.Params) error {
 
 // vncProxy is qm vncproxy, which needs a ticket in the environment.
 func (r *VMs) vncProxy(p schema.Params) error {
-	if _, err := r.load(p["vmid"]); err != nil {
+	if _, err := r.loadConfig(p["vmid"]); err != nil {
 		return err
 	}
 	return fail.With(2, "LC_PVE_TICKET not set, VNC proxy without password is forbidden")

@@ -15,11 +15,11 @@ import (
 	"github.com/homeiac/homelab/lab/pve/fail"
 )
 
-// hook runs a VM's hookscript for a phase of its life. The script is read by a
+// runHookscript runs a VM's hookscript for a phase of its life. The script is read by a
 // shell interpreter that has its builtins and nothing else: no program starts
 // and no file opens, for a simulated host must not touch the machine it is
 // simulated on. An unknown command is exit code 127, as anywhere.
-func (r *VMs) hook(vmid, script, phase string) error {
+func (r *VMs) runHookscript(vmid, script, phase string) error {
 	if script == "" {
 		return nil
 	}

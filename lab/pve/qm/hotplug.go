@@ -63,7 +63,7 @@ func (r *VMs) hotplug(vmid string, c *conf, p schema.Params) error {
 			return err
 		}
 	}
-	if err := r.store(vmid, c); err != nil {
+	if err := r.storeConfig(vmid, c); err != nil {
 		return err
 	}
 	if len(faults) > 0 {
@@ -113,7 +113,7 @@ func (r *VMs) hotDelete(vmid string, c *conf, opt string) (done bool, err error)
 	case opt == "vcpus" && c.hotFeature("cpu"), opt == "memory" && c.hotFeature("memory"):
 		return false, fail.NotSimulated("hotplug of %s", opt)
 	case bus == "usb" && c.hotUSB():
-		return true, r.device(vmid, "device_del", map[string]any{"id": opt})
+		return true, r.sendDeviceCommand(vmid, "device_del", map[string]any{"id": opt})
 	case bus == "net" && c.hotFeature("network"):
 		return true, r.unplugNIC(vmid, opt)
 	case (bus == "scsi" || bus == "virtio") && schema.IsDrive(opt) && c.hotFeature("disk"):
@@ -138,7 +138,7 @@ func (r *VMs) hotSet(vmid string, c *conf, opt, value string) (done bool, err er
 	case opt == "agent":
 		return sameAgent(c.main[opt], value), nil
 	case bus == "usb" && c.hotUSB():
-		return true, r.device(vmid, "device_add", map[string]any{"driver": "usb-host", "id": opt})
+		return true, r.sendDeviceCommand(vmid, "device_add", map[string]any{"driver": "usb-host", "id": opt})
 	case bus == "net":
 		return r.hotSetNIC(vmid, c, opt, value)
 	case schema.IsDrive(opt):
@@ -188,7 +188,7 @@ func (r *VMs) hotSetNIC(vmid string, c *conf, opt, value string) (bool, error) {
 	if bridge != "" && !r.HasLink(bridge) {
 		return false, fmt.Errorf("VM %s qmp command 'netdev_add' failed - network script /usr/libexec/qemu-server/pve-bridge-hotplug failed with status 512", vmid)
 	}
-	if err := r.device(vmid, "netdev_add", map[string]any{"type": "tap", "id": opt}); err != nil {
+	if err := r.sendDeviceCommand(vmid, "netdev_add", map[string]any{"type": "tap", "id": opt}); err != nil {
 		return false, err
 	}
 	return true, r.plugNIC(vmid, now)
@@ -196,7 +196,7 @@ func (r *VMs) hotSetNIC(vmid string, c *conf, opt, value string) (bool, error) {
 
 func (r *VMs) unplugNIC(vmid, opt string) error {
 	for _, command := range []string{"device_del", "netdev_del"} {
-		if err := r.device(vmid, command, map[string]any{"id": opt}); err != nil {
+		if err := r.sendDeviceCommand(vmid, command, map[string]any{"id": opt}); err != nil {
 			return err
 		}
 	}
@@ -214,10 +214,10 @@ func (r *VMs) hotSetDrive(vmid string, c *conf, opt, value string) (bool, error)
 	if c.main[opt] != "" {
 		old := parseDrive(opt, c.main[opt])
 		switch {
-		case old.cdrom() != now.cdrom():
+		case old.isCDROM() != now.isCDROM():
 			return false, errors.New("unable to change media type")
-		case now.cdrom():
-			return true, r.device(vmid, "blockdev-change-medium", map[string]any{"id": opt})
+		case now.isCDROM():
+			return true, r.sendDeviceCommand(vmid, "blockdev-change-medium", map[string]any{"id": opt})
 		case old.file == now.file:
 			return !slices.ContainsFunc(coldDriveOptions, func(k string) bool { return old.opts[k] != now.opts[k] }), nil
 		case !c.hotFeature("disk"):
@@ -231,12 +231,12 @@ func (r *VMs) hotSetDrive(vmid string, c *conf, opt, value string) (bool, error)
 	if !c.hotFeature("disk") || bus == "ide" || bus == "sata" {
 		return false, nil
 	}
-	if v, err := r.ParseVolume(now.file); err == nil && !now.cdrom() {
-		if err := r.device(vmid, "blockdev-add", json.RawMessage(blockdev(now, v))); err != nil {
+	if v, err := r.ParseVolume(now.file); err == nil && !now.isCDROM() {
+		if err := r.sendDeviceCommand(vmid, "blockdev-add", json.RawMessage(blockdevJSON(now, v))); err != nil {
 			return false, err
 		}
 	}
-	return true, r.device(vmid, "device_add", map[string]any{"driver": "scsi-hd", "id": opt, "drive": "drive-" + opt})
+	return true, r.sendDeviceCommand(vmid, "device_add", map[string]any{"driver": "scsi-hd", "id": opt, "drive": "drive-" + opt})
 }
 
 func (r *VMs) unplugDrive(vmid string, c *conf, opt string) error {
@@ -246,5 +246,5 @@ func (r *VMs) unplugDrive(vmid string, c *conf, opt string) error {
 	if bus := schema.BusOf(opt); bus == "ide" || bus == "sata" {
 		return fmt.Errorf("can't unplug device '%s'", opt)
 	}
-	return r.device(vmid, "device_del", map[string]any{"id": opt})
+	return r.sendDeviceCommand(vmid, "device_del", map[string]any{"id": opt})
 }

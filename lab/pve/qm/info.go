@@ -24,7 +24,7 @@ func (r *VMs) list(schema.Params) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%10s %-20s %-10s %-10s %12s %-10s\n", "VMID", "NAME", "STATUS", "MEM(MB)", "BOOTDISK(GB)", "PID")
 	for _, vmid := range ids {
-		c, err := r.load(vmid)
+		c, err := r.loadConfig(vmid)
 		if err != nil {
 			continue // destroyed meanwhile
 		}
@@ -110,7 +110,7 @@ func (r *VMs) bootDiskSize(s section) int64 {
 	for _, key := range strings.FieldsFunc(order, schema.ListSeparator) {
 		if v, ok := s[key]; ok && schema.IsDrive(key) {
 			d := parseDrive(key, v)
-			if d.cdrom() {
+			if d.isCDROM() {
 				continue
 			}
 			n, _ := schema.ParseSize(d.opts["size"])
@@ -123,7 +123,7 @@ func (r *VMs) bootDiskSize(s section) int64 {
 // status is qm status.
 func (r *VMs) status(p schema.Params) error {
 	vmid := p["vmid"]
-	c, err := r.load(vmid)
+	c, err := r.loadConfig(vmid)
 	if err != nil {
 		return err
 	}
@@ -157,9 +157,9 @@ func statusText(s map[string]any, depth int) string {
 	return b.String()
 }
 
-// shown is a configuration as the API gives it: pending values in force unless
+// apiView is a configuration as the API gives it: pending values in force unless
 // current.
-func (c *conf) shown(current bool) section {
+func (c *conf) apiView(current bool) section {
 	s := maps.Clone(c.main)
 	if !current {
 		for k := range c.deleting {
@@ -175,13 +175,13 @@ func (c *conf) shown(current bool) section {
 
 // config is qm config.
 func (r *VMs) config(p schema.Params) error {
-	c, err := r.load(p["vmid"])
+	c, err := r.loadConfig(p["vmid"])
 	if err != nil {
 		return err
 	}
 	r.warnAll(c)
 
-	s := c.shown(p.On("current"))
+	s := c.apiView(p.On("current"))
 	if name := p["snapshot"]; name != "" {
 		snap, ok := c.snapshots[name]
 		if !ok {
@@ -202,7 +202,7 @@ func (r *VMs) config(p schema.Params) error {
 
 // pending is qm pending.
 func (r *VMs) pending(p schema.Params) error {
-	c, err := r.load(p["vmid"])
+	c, err := r.loadConfig(p["vmid"])
 	if err != nil {
 		return err
 	}
@@ -241,12 +241,12 @@ func (r *VMs) pending(p schema.Params) error {
 // unlock is qm unlock.
 func (r *VMs) unlock(p schema.Params) error {
 	vmid := p["vmid"]
-	if _, err := r.load(vmid); err != nil {
+	if _, err := r.loadConfig(vmid); err != nil {
 		return err
 	}
 
 	return r.WithLock(vmid, func() error {
-		c, err := r.load(vmid)
+		c, err := r.loadConfig(vmid)
 		if err != nil {
 			return err
 		}
@@ -254,13 +254,13 @@ func (r *VMs) unlock(p schema.Params) error {
 			return nil
 		}
 		delete(c.main, "lock")
-		return r.store(vmid, c)
+		return r.storeConfig(vmid, c)
 	})
 }
 
 // showcmd is qm showcmd.
 func (r *VMs) showcmd(p schema.Params) error {
-	c, err := r.load(p["vmid"])
+	c, err := r.loadConfig(p["vmid"])
 	if err != nil {
 		return err
 	}

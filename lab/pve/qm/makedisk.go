@@ -37,8 +37,8 @@ func (r *VMs) checkAccess(p schema.Params) error {
 	return eachDrive(p, func(key string, d drive) error {
 		id, name := schema.SplitVolume(d.file)
 		switch m := newDisk.FindStringSubmatch(d.file); {
-		case d.file == "none", d.file == "cloudinit", name == "cloudinit", d.cdrom() && d.file == "cdrom":
-		case m != nil && !d.cdrom():
+		case d.file == "none", d.file == "cloudinit", name == "cloudinit", d.isCDROM() && d.file == "cdrom":
+		case m != nil && !d.isCDROM():
 			if m[1] == "" && p["storage"] == "" {
 				return fail.With(255, "no storage ID specified (and no default storage)")
 			}
@@ -95,7 +95,7 @@ func (r *VMs) checkDrives(p schema.Params) error {
 			return nil
 		}
 		v, err := r.ParseVolume(d.file)
-		if err == nil && v.Content == "iso" && !d.cdrom() {
+		if err == nil && v.Content == "iso" && !d.isCDROM() {
 			return fail.BadParam(255, key, "explicit 'media=cdrom' is required for iso images")
 		}
 		return err
@@ -115,8 +115,8 @@ func cdromAlias(p schema.Params) {
 	delete(p, "cdrom")
 }
 
-// made are volumes that a command has made so far, to be freed if it fails.
-type made []string
+// createdVolumes are volumes that a command has made so far, to be freed if it fails.
+type createdVolumes []string
 
 // freeOrWarn removes volumes. A failure is only a warning.
 func (r *VMs) freeOrWarn(volumes ...string) {
@@ -129,7 +129,7 @@ func (r *VMs) freeOrWarn(volumes ...string) {
 
 // createDisks makes or attaches every drive that p asks for and returns the
 // values for the configuration. cur is the VM's present configuration.
-func (r *VMs) createDisks(vmid string, cur section, p schema.Params) (values section, m made, cloudInit bool, err error) {
+func (r *VMs) createDisks(vmid string, cur section, p schema.Params) (values section, m createdVolumes, cloudInit bool, err error) {
 	values = section{}
 	for _, key := range schema.DriveNames {
 		value, ok := p[key]
@@ -149,7 +149,7 @@ func (r *VMs) createDisks(vmid string, cur section, p schema.Params) (values sec
 		case newDisk.MatchString(d.file):
 			err = r.allocDisk(vmid, &d, &m)
 		default:
-			err = r.attach(&d)
+			err = r.attachVolume(&d)
 		}
 		if err != nil {
 			return nil, m, false, err
@@ -159,7 +159,7 @@ func (r *VMs) createDisks(vmid string, cur section, p schema.Params) (values sec
 	return values, m, cloudInit, nil
 }
 
-func (r *VMs) makeCloudInit(vmid string, cur section, d *drive, m *made) error {
+func (r *VMs) makeCloudInit(vmid string, cur section, d *drive, m *createdVolumes) error {
 	for _, other := range cur.drives() {
 		if other.cloudInit() && other.key != d.key {
 			return fail.With(255, "%s - cloud-init drive is already attached at '%s'", d.key, other.key)
@@ -199,7 +199,7 @@ func (r *VMs) makeCloudInit(vmid string, cur section, d *drive, m *made) error {
 	return nil
 }
 
-func (r *VMs) allocDisk(vmid string, d *drive, m *made) error {
+func (r *VMs) allocDisk(vmid string, d *drive, m *createdVolumes) error {
 	g := newDisk.FindStringSubmatch(d.file)
 	gib, err := strconv.ParseFloat(g[2], 64)
 	if err != nil {
@@ -251,7 +251,7 @@ func stateSize(d *drive, s *storage.Storage) int64 {
 }
 
 // importFrom fills a new disk from a file on the host or from a volume.
-func (r *VMs) importFrom(vmid string, d *drive, m *made) error {
+func (r *VMs) importFrom(vmid string, d *drive, m *createdVolumes) error {
 	store, _, _ := strings.Cut(d.file, ":")
 	src, format := d.opts["import-from"], d.opts["format"]
 	path := src
@@ -304,8 +304,8 @@ func (r *VMs) importFrom(vmid string, d *drive, m *made) error {
 	return nil
 }
 
-// attach takes a volume that exists; the size written is the real one.
-func (r *VMs) attach(d *drive) error {
+// attachVolume takes a volume that exists; the size written is the real one.
+func (r *VMs) attachVolume(d *drive) error {
 	v, err := r.ExistingVolume(d.file)
 	if err != nil {
 		return fail.With(255, "%v", err)
@@ -326,7 +326,7 @@ func bootDefault(s section) string {
 	var order []string
 	for _, cdrom := range []bool{false, true} {
 		for _, d := range s.drives() {
-			if d.cdrom() == cdrom && d.key != "efidisk0" && d.key != "tpmstate0" {
+			if d.isCDROM() == cdrom && d.key != "efidisk0" && d.key != "tpmstate0" {
 				order = append(order, d.key)
 				break
 			}

@@ -53,7 +53,7 @@ func (r *VMs) migrate(p schema.Params) error {
 		return err
 	}
 
-	return r.task("qmigrate", vmid, func(t *VMs) error {
+	return r.runTask("qmigrate", vmid, func(t *VMs) error {
 		m := &migration{
 			VMs: t, there: New(other.NewCall(t.Context(), t.Stdin, t.Out, t.Out)), vmid: vmid, params: p,
 			storeThere: storageMap(p["targetstorage"]), replicated: replicated, jobRemoved: targets[target],
@@ -128,23 +128,23 @@ type migration struct {
 }
 
 func (m *migration) run() error {
-	c, err := m.load(m.vmid)
+	c, err := m.loadConfig(m.vmid)
 	if err != nil {
 		return err
 	}
 	m.running = m.Running(m.vmid) != 0
 	m.Printf("starting migration of VM %s to node '%s' (%s)\n", m.vmid, m.there.Config().NodeName, m.there.Config().Address)
-	local, err := m.check(c)
+	local, err := m.checkPreconditions(c)
 	if err != nil {
 		return m.abort(err)
 	}
 
 	if m.running {
-		if err := m.end(m.vmid, stopOptions{force: true, timeout: seconds("", m.Limits().QMPQuit)}); err != nil {
+		if err := m.stopKVM(m.vmid, stopOptions{force: true, timeout: seconds("", m.Limits().QMPQuit)}); err != nil {
 			return err
 		}
 	}
-	moved, err := m.send(c, local)
+	moved, err := m.sendVM(c, local)
 	if err != nil {
 		if m.running {
 			_ = m.boot(m.vmid, c.main)
@@ -152,7 +152,7 @@ func (m *migration) run() error {
 		return m.abort(err)
 	}
 
-	if err := m.there.store(m.vmid, moved); err != nil {
+	if err := m.there.storeConfig(m.vmid, moved); err != nil {
 		return err
 	}
 	for _, v := range local {
@@ -178,10 +178,10 @@ func (m *migration) abort(err error) error {
 	return fail.With(255, "migration aborted")
 }
 
-// send copies the local volumes, takes the configuration off this node, and returns it as the other node gets it.
+// sendVM copies the local volumes, takes the configuration off this node, and returns it as the other node gets it.
 // After a failure it frees the copies.
-func (m *migration) send(c *conf, local []localVolume) (moved *conf, err error) {
-	var copies made
+func (m *migration) sendVM(c *conf, local []localVolume) (moved *conf, err error) {
+	var copies createdVolumes
 	defer func() {
 		if err != nil {
 			m.there.freeOrWarn(copies...)
@@ -190,7 +190,7 @@ func (m *migration) send(c *conf, local []localVolume) (moved *conf, err error) 
 
 	var renames []string
 	for _, src := range local {
-		v, err := m.allocate(src)
+		v, err := m.allocateTarget(src)
 		if err != nil {
 			return nil, fmt.Errorf("storage migration for '%s' to storage '%s' failed - %w", src.ID, m.storeThere(src.Store.ID), err)
 		}
@@ -209,8 +209,8 @@ func (m *migration) send(c *conf, local []localVolume) (moved *conf, err error) 
 	return moved, m.RemovePVE(m.confName(m.vmid))
 }
 
-// allocate makes the volume on the other node that src is copied to.
-func (m *migration) allocate(src localVolume) (*storage.Volume, error) {
+// allocateTarget makes the volume on the other node that src is copied to.
+func (m *migration) allocateTarget(src localVolume) (*storage.Volume, error) {
 	to, err := m.there.UsableStorage(m.storeThere(src.Store.ID))
 	if err != nil {
 		return nil, err

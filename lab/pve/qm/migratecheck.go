@@ -21,15 +21,15 @@ type localVolume struct {
 	attached, snapshots bool
 }
 
-// check makes the checks of PVE::QemuMigrate before anything is sent, and returns the volumes to send.
-func (m *migration) check(c *conf) ([]localVolume, error) {
+// checkPreconditions makes the checks of PVE::QemuMigrate before anything is sent, and returns the volumes to send.
+func (m *migration) checkPreconditions(c *conf) ([]localVolume, error) {
 	if m.jobRemoved {
 		return nil, errors.New("refusing to migrate replicated VM whose replication job is marked for removal")
 	}
 	if err := m.checkDevices(c.main); err != nil {
 		return nil, err
 	}
-	local, err := m.scan(c)
+	local, err := m.scanLocalVolumes(c)
 	if err != nil {
 		return nil, fmt.Errorf("Problem found while scanning volumes - %w", err) //nolint:staticcheck // Proxmox's text
 	}
@@ -81,24 +81,24 @@ func (r *VMs) hasMapping(file, name string) bool {
 	return regexp.MustCompile(entry).Match(text)
 }
 
-// referenced lists every volume that the configuration names, each once.
-func referenced(c *conf) []localVolume {
+// referencedVolumes lists every volume that the configuration names, each once.
+func referencedVolumes(c *conf) []localVolume {
 	var all []localVolume
 	add := func(drives []drive, attached, snapshots bool) {
 		for _, d := range drives {
 			i := slices.IndexFunc(all, func(v localVolume) bool { return v.drive.file == d.file })
 			if i < 0 {
 				i = len(all)
-				all = append(all, localVolume{drive: d, attached: attached && !d.cdrom() && d.key != "tpmstate0"})
+				all = append(all, localVolume{drive: d, attached: attached && !d.isCDROM() && d.key != "tpmstate0"})
 			}
-			if snapshots && !d.cdrom() {
+			if snapshots && !d.isCDROM() {
 				all[i].snapshots = true
 			}
 		}
 	}
 
 	add(c.main.drives(), true, false)
-	add(slices.Concat(c.main.unused(), c.pending.drives()), false, false)
+	add(slices.Concat(c.main.unusedVolumes(), c.pending.drives()), false, false)
 	for _, name := range slices.Sorted(maps.Keys(c.snapshots)) {
 		s := c.snapshots[name]
 		add(s.drives(), false, true)
@@ -109,10 +109,10 @@ func referenced(c *conf) []localVolume {
 	return all
 }
 
-// scan sorts out the volumes on shared storage, and refuses those that cannot be sent.
-func (m *migration) scan(c *conf) (local []localVolume, err error) {
+// scanLocalVolumes sorts out the volumes on shared storage, and refuses those that cannot be sent.
+func (m *migration) scanLocalVolumes(c *conf) (local []localVolume, err error) {
 	refused := false
-	for _, v := range referenced(c) {
+	for _, v := range referencedVolumes(c) {
 		switch copied, err := m.scanOne(&v); {
 		case err != nil:
 			m.Printf("can't migrate local disk '%s': %v\n", v.drive.file, err)
@@ -166,7 +166,7 @@ func (m *migration) scanOne(v *localVolume) (copied bool, err error) {
 func (m *migration) checkLocal(v *localVolume) error {
 	switch zfs := v.Store.Type == "zfspool"; {
 	case v.drive.cloudInit():
-	case v.drive.cdrom():
+	case v.drive.isCDROM():
 		return errors.New("local cdrom image")
 	case v.VMID != m.vmid:
 		return fmt.Errorf("owned by other VM (owner = VM %s)", v.VMID)

@@ -21,7 +21,7 @@ func (r *VMs) move(p schema.Params) error {
 	case p["target-vmid"] != "" && p["storage"] != "":
 		return fail.BadParam(2, "target-vmid", "either set 'storage' or 'target-vmid', but not both")
 	case p["target-vmid"] != "":
-		return r.reassign(p)
+		return r.reassignVolume(p)
 	case p["storage"] == "":
 		return fail.BadParam(2, "storage", "'storage' or 'target-vmid' is missing")
 	}
@@ -59,7 +59,7 @@ func (r *VMs) moveStorage(p schema.Params) error {
 		return fail.BadParam(255, "storage", "storage '%s' does not support vm images", target.ID)
 	}
 	inSnapshot := func(v localVolume) bool { return v.drive.file == d.file && v.snapshots }
-	if p.On("delete") && slices.ContainsFunc(referenced(c), inSnapshot) {
+	if p.On("delete") && slices.ContainsFunc(referencedVolumes(c), inSnapshot) {
 		return fail.With(255, "you can't move a disk with snapshots and delete the source")
 	}
 
@@ -68,7 +68,7 @@ func (r *VMs) moveStorage(p schema.Params) error {
 			return t.moveLocked(c, d, v, p)
 		}
 		// The lab's guest starts again on the new disk, where the real one goes on.
-		if err := t.end(vmid, stopOptions{force: true, timeout: seconds("", t.Limits().QMPQuit)}); err != nil {
+		if err := t.stopKVM(vmid, stopOptions{force: true, timeout: seconds("", t.Limits().QMPQuit)}); err != nil {
 			return err
 		}
 		err := t.moveLocked(c, d, v, p)
@@ -79,7 +79,7 @@ func (r *VMs) moveStorage(p schema.Params) error {
 func (r *VMs) moveLocked(c *conf, d drive, old *storage.Volume, p schema.Params) error {
 	vmid := p["vmid"]
 	r.Printf("copying volume '%s' from current storage '%s' to target storage '%s'\n", old.ID, old.Store.ID, p["storage"])
-	m := made{}
+	m := createdVolumes{}
 	if err := r.cloneFull(&d, schema.Params{"newid": vmid, "storage": p["storage"], "format": p["format"]}, &m); err != nil {
 		r.freeOrWarn(m...)
 		return fail.With(255, "storage migration failed: %v", err)
@@ -89,7 +89,7 @@ func (r *VMs) moveLocked(c *conf, d drive, old *storage.Volume, p schema.Params)
 	if !p.On("delete") {
 		c.main.addUnused(old.ID)
 	}
-	if err := r.store(vmid, c); err != nil {
+	if err := r.storeConfig(vmid, c); err != nil {
 		return err
 	}
 
@@ -101,15 +101,15 @@ func (r *VMs) moveLocked(c *conf, d drive, old *storage.Volume, p schema.Params)
 	return nil
 }
 
-// reassign renames a volume into another VM of the node.
-func (r *VMs) reassign(p schema.Params) error {
+// reassignVolume renames a volume into another VM of the node.
+func (r *VMs) reassignVolume(p schema.Params) error {
 	if _, _, err := r.checkReassign(p); err != nil {
 		return err
 	}
 	vmid, to := p["vmid"], p["target-vmid"]
 	ids := []string{vmid, to}
 	slices.Sort(ids)
-	return r.task("qmmove", vmid+"-"+p["disk"], func(t *VMs) error {
+	return r.runTask("qmmove", vmid+"-"+p["disk"], func(t *VMs) error {
 		return t.WithLock(ids[0], func() error {
 			return t.WithLock(ids[1], func() error { return t.reassignLocked(p) })
 		})
@@ -134,10 +134,10 @@ func (r *VMs) checkReassign(p schema.Params) (src, dst *conf, err error) {
 		return nil, nil, fail.With(255, "Both VMs need to be on the same node (%s) but target VM is on %s.", r.Config().NodeName, g.Node)
 	}
 
-	if src, err = r.load(vmid); err != nil {
+	if src, err = r.loadConfig(vmid); err != nil {
 		return nil, nil, err
 	}
-	if dst, err = r.load(to); err != nil {
+	if dst, err = r.loadConfig(to); err != nil {
 		return nil, nil, err
 	}
 	for _, c := range []*conf{src, dst} {
@@ -161,7 +161,7 @@ func (r *VMs) checkReassign(p schema.Params) (src, dst *conf, err error) {
 		return nil, nil, fail.With(255, "Target disk key '%s' is already in use for VM '%s'", targetKey(p), to)
 	}
 	d := parseDrive(key, src.main[key])
-	if d.cdrom() {
+	if d.isCDROM() {
 		return nil, nil, fail.With(255, "CD drive contents can't be moved to another VM")
 	}
 
@@ -236,7 +236,7 @@ func (r *VMs) reassignLocked(p schema.Params) error {
 		src.main["boot"] = boot
 		delete(src.pending, "boot")
 	}
-	if err := r.store(vmid, src); err != nil {
+	if err := r.storeConfig(vmid, src); err != nil {
 		return err
 	}
 	r.Reached("reassign removed")
@@ -244,7 +244,7 @@ func (r *VMs) reassignLocked(p schema.Params) error {
 	d.file = moved.ID
 	if schema.UnusedKey.MatchString(slot) {
 		dst.main[slot] = moved.ID
-		return r.store(to, dst)
+		return r.storeConfig(to, dst)
 	}
 	value := d.String()
 	if !strings.Contains(value, "size=") {
@@ -252,6 +252,6 @@ func (r *VMs) reassignLocked(p schema.Params) error {
 		value = d.String()
 	}
 	q := schema.Params{slot: value}
-	r.Printf("update VM %s:%s\n", to, echo(q))
-	return r.update(to, dst, q)
+	r.Printf("update VM %s:%s\n", to, formatSetParams(q))
+	return r.updateConfig(to, dst, q)
 }

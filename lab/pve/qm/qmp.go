@@ -116,9 +116,9 @@ func (r *VMs) monitor(vmid, command string, arguments any) (json.RawMessage, err
 	return got, nil
 }
 
-// device sends a QMP command that plugs or unplugs. The simulated kvm need not
+// sendDeviceCommand sends a QMP command that plugs or unplugs. The simulated kvm need not
 // know devices: a command it does not have is as good as done.
-func (r *VMs) device(vmid, command string, arguments any) error {
+func (r *VMs) sendDeviceCommand(vmid, command string, arguments any) error {
 	_, err := r.qmp(vmid, r.Limits().QMPConnect, command, arguments)
 	var q *qmpError
 	if errors.As(err, &q) && q.Class == "CommandNotFound" {
@@ -146,9 +146,9 @@ func (r *VMs) qmpStatus(vmid string) string {
 	return s.Status
 }
 
-// agent sends one command to the guest agent. errMute means that no agent
+// callGuestAgent sends one command to the guest agent. errMute means that no agent
 // answers.
-func (r *VMs) agent(vmid string, limit time.Duration, command string, arguments any) (json.RawMessage, error) {
+func (r *VMs) callGuestAgent(vmid string, limit time.Duration, command string, arguments any) (json.RawMessage, error) {
 	conn, err := dialSocket(r.RunFile(vmid, "qga"), limit)
 	if err != nil {
 		return nil, errMute

@@ -63,7 +63,7 @@ func checkWithdrawn(p schema.Params) error {
 }
 
 func (r *VMs) setLocked(vmid string, p, options schema.Params) error {
-	c, err := r.load(vmid)
+	c, err := r.loadConfig(vmid)
 	if err != nil {
 		return err
 	}
@@ -79,11 +79,11 @@ func (r *VMs) setLocked(vmid string, p, options schema.Params) error {
 		return err
 	}
 
-	r.Printf("update VM %s:%s\n", vmid, echo(options))
+	r.Printf("update VM %s:%s\n", vmid, formatSetParams(options))
 	if err := checkBootOrder(c, p); err != nil {
 		return err
 	}
-	return r.update(vmid, c, p)
+	return r.updateConfig(vmid, c, p)
 }
 
 // checkBootOrder refuses a boot order with a device that the VM does not have.
@@ -118,8 +118,8 @@ func (r *VMs) warnAll(c *conf) {
 	c.warnings = nil
 }
 
-// echo shows parameters as qm set does.
-func echo(p schema.Params) string {
+// formatSetParams shows parameters as qm set does.
+func formatSetParams(p schema.Params) string {
 	var b strings.Builder
 	for _, k := range slices.Sorted(maps.Keys(p)) {
 		v := p[k]
@@ -131,9 +131,9 @@ func echo(p schema.Params) string {
 	return b.String()
 }
 
-// update makes the changes of p to a configuration that was read under the
+// updateConfig makes the changes of p to a configuration that was read under the
 // lock: first all into [PENDING], written, then what can be applied now.
-func (r *VMs) update(vmid string, c *conf, p schema.Params) error {
+func (r *VMs) updateConfig(vmid string, c *conf, p schema.Params) error {
 	running := r.Running(vmid) != 0
 	if err := r.registerDeletes(vmid, c, p); err != nil {
 		return err
@@ -143,7 +143,7 @@ func (r *VMs) update(vmid string, c *conf, p schema.Params) error {
 		delete(c.deleting, opt)
 	}
 
-	var m made
+	var m createdVolumes
 	values, m, cloudInit, err := r.createDisks(vmid, c.main, p)
 	if err != nil {
 		r.freeOrWarn(m...)
@@ -159,7 +159,7 @@ func (r *VMs) update(vmid string, c *conf, p schema.Params) error {
 		if values[k] != "" {
 			v = values[k]
 		} else {
-			v = stored(k, v)
+			v = storedValue(k, v)
 		}
 		if old, pending := c.pending[k]; !pending || old != v {
 			r.dropPending(vmid, c, k)
@@ -170,7 +170,7 @@ func (r *VMs) update(vmid string, c *conf, p schema.Params) error {
 
 	addToBoot(c, p)
 	c.dropUnchanged()
-	if err := r.store(vmid, c); err != nil {
+	if err := r.storeConfig(vmid, c); err != nil {
 		return err
 	}
 
@@ -283,24 +283,24 @@ func (r *VMs) dropFromBoot(c *conf, opt string) {
 // keepOrFree deals with the volume of a drive that leaves the VM: it becomes
 // unusedN; a cloud-init volume is freed, and others with force.
 func (r *VMs) keepOrFree(vmid string, c *conf, d drive, force bool) {
-	if id, _ := schema.SplitVolume(d.file); id == "" || c.uses(d.file) {
+	if id, _ := schema.SplitVolume(d.file); id == "" || c.usesVolume(d.file) {
 		return
 	}
 
-	if d.cloudInit() || (force && !d.cdrom()) {
+	if d.cloudInit() || (force && !d.isCDROM()) {
 		if d.cloudInit() {
 			c.cloudinit = section{}
 		}
 		r.freeOrWarn(d.file)
 		return
 	}
-	if v, err := r.ParseVolume(d.file); err == nil && !d.cdrom() && v.VMID == vmid {
+	if v, err := r.ParseVolume(d.file); err == nil && !d.isCDROM() && v.VMID == vmid {
 		c.main.addUnused(d.file)
 	}
 }
 
-// uses says whether a drive of the VM has the volume, also one that is pending.
-func (c *conf) uses(volid string) bool {
+// usesVolume says whether a drive of the VM has the volume, also one that is pending.
+func (c *conf) usesVolume(volid string) bool {
 	return slices.ContainsFunc(append(c.main.drives(), c.pending.drives()...), func(d drive) bool { return d.file == volid })
 }
 
@@ -314,7 +314,7 @@ func (r *VMs) applyPending(vmid string, c *conf) error {
 		r.applyValue(vmid, c, opt, c.pending[opt])
 	}
 	c.pending = section{}
-	return r.store(vmid, c)
+	return r.storeConfig(vmid, c)
 }
 
 func (r *VMs) applyDelete(vmid string, c *conf, opt string, force bool) {
@@ -333,7 +333,7 @@ func (r *VMs) applyValue(vmid string, c *conf, opt, value string) {
 	}
 
 	now := parseDrive(opt, value)
-	for _, u := range c.main.unused() {
+	for _, u := range c.main.unusedVolumes() {
 		if u.file == now.file {
 			delete(c.main, u.key)
 		}

@@ -20,7 +20,7 @@ import (
 // disksOf are the volumes of a VM that a snapshot holds.
 func (r *VMs) disksOf(s section) (disks []drive, volumes []*storage.Volume, err error) {
 	for _, d := range s.drives() {
-		if d.cdrom() {
+		if d.isCDROM() {
 			continue
 		}
 		v, err := r.ExistingVolume(d.file)
@@ -39,14 +39,14 @@ func (r *VMs) snapshot(p schema.Params) error {
 	if name == "current" || name == "pending" {
 		return fail.With(2, "unable to use snapshot name '%s' (reserved name)", name)
 	}
-	if _, err := r.load(vmid); err != nil {
+	if _, err := r.loadConfig(vmid); err != nil {
 		return err
 	}
 	return r.runLockedTask("qmsnapshot", vmid, func(t *VMs) error { return t.snapshotLocked(vmid, name, p) })
 }
 
 func (r *VMs) snapshotLocked(vmid, name string, p schema.Params) error {
-	c, err := r.load(vmid)
+	c, err := r.loadConfig(vmid)
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (r *VMs) snapshotLocked(vmid, name string, p schema.Params) error {
 
 	c.snapshots[name] = snap
 	c.main["parent"] = name
-	return r.store(vmid, c)
+	return r.storeConfig(vmid, c)
 }
 
 // snapshotOf copies what a snapshot keeps of a configuration.
@@ -154,7 +154,7 @@ func (r *VMs) saveState(vmid, name string, s, to section) error {
 // delSnapshot is qm delsnapshot.
 func (r *VMs) delSnapshot(p schema.Params) error {
 	vmid, name := p["vmid"], p["snapname"]
-	if _, err := r.load(vmid); err != nil {
+	if _, err := r.loadConfig(vmid); err != nil {
 		return err
 	}
 
@@ -192,12 +192,12 @@ func (r *VMs) delSnapshot(p schema.Params) error {
 				}
 			}
 		}
-		return t.store(vmid, c)
+		return t.storeConfig(vmid, c)
 	})
 }
 
 func (r *VMs) loadSnapshot(vmid, name string) (*conf, section, error) {
-	c, err := r.load(vmid)
+	c, err := r.loadConfig(vmid)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -211,7 +211,7 @@ func (r *VMs) loadSnapshot(vmid, name string) (*conf, section, error) {
 // starts it.
 func (r *VMs) rollback(p schema.Params) error {
 	vmid, name := p["vmid"], p["snapname"]
-	if _, err := r.load(vmid); err != nil {
+	if _, err := r.loadConfig(vmid); err != nil {
 		return err
 	}
 	return r.runLockedTask("qmrollback", vmid, func(t *VMs) error { return t.rollbackLocked(vmid, name) })
@@ -233,7 +233,7 @@ func (r *VMs) rollbackLocked(vmid, name string) error {
 	}
 
 	if r.Running(vmid) != 0 {
-		if err := r.end(vmid, stopOptions{force: true, timeout: 5 * time.Second}); err != nil {
+		if err := r.stopKVM(vmid, stopOptions{force: true, timeout: 5 * time.Second}); err != nil {
 			return err
 		}
 	}
@@ -256,7 +256,7 @@ func (r *VMs) rollbackLocked(vmid, name string) error {
 	main["parent"] = name
 	main["vmgenid"] = randomUUID()
 	c.main = main
-	if err := r.store(vmid, c); err != nil || snap["vmstate"] == "" {
+	if err := r.storeConfig(vmid, c); err != nil || snap["vmstate"] == "" {
 		return err
 	}
 
@@ -280,7 +280,7 @@ func (r *VMs) migrationNotes(s section) {
 func (r *VMs) suspendToDisk(p schema.Params) error {
 	vmid := p["vmid"]
 	return r.runLockedTask("qmsuspend", vmid, func(t *VMs) error {
-		c, err := t.load(vmid)
+		c, err := t.loadConfig(vmid)
 		if err != nil {
 			return err
 		}
@@ -293,11 +293,11 @@ func (r *VMs) suspendToDisk(p schema.Params) error {
 			return err
 		}
 		c.main["lock"] = "suspended"
-		if err := t.store(vmid, c); err != nil {
+		if err := t.storeConfig(vmid, c); err != nil {
 			return err
 		}
 		t.Printf("State saved, quitting\n")
-		return t.end(vmid, stopOptions{force: true, skiplock: true, timeout: 5 * time.Second})
+		return t.stopKVM(vmid, stopOptions{force: true, skiplock: true, timeout: 5 * time.Second})
 	})
 }
 
@@ -322,7 +322,7 @@ func (r *VMs) resumeSuspended(vmid string, c *conf) error {
 	r.Printf("Resumed VM, removing state\n")
 	r.freeOrWarn(state)
 	c.main = main
-	if err := r.store(vmid, c); err != nil {
+	if err := r.storeConfig(vmid, c); err != nil {
 		// A guest whose configuration still says suspended must not run.
 		if pid := r.Running(vmid); pid != 0 {
 			_ = node.Terminate(pid, syscall.SIGKILL)
@@ -334,7 +334,7 @@ func (r *VMs) resumeSuspended(vmid string, c *conf) error {
 
 // listSnapshots is qm listsnapshot: the tree, then the present state.
 func (r *VMs) listSnapshots(p schema.Params) error {
-	c, err := r.load(p["vmid"])
+	c, err := r.loadConfig(p["vmid"])
 	if err != nil {
 		return err
 	}

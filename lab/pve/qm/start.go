@@ -31,7 +31,7 @@ func (r *VMs) start(p schema.Params) error {
 }
 
 func (r *VMs) startLocked(vmid string, skiplock bool) error {
-	c, err := r.load(vmid)
+	c, err := r.loadConfig(vmid)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (r *VMs) startLocked(vmid string, skiplock bool) error {
 		return err
 	}
 	if special {
-		if err := r.store(vmid, c); err != nil {
+		if err := r.storeConfig(vmid, c); err != nil {
 			return err
 		}
 	}
@@ -117,7 +117,7 @@ func (r *VMs) boot(vmid string, s section) error {
 	if err != nil {
 		return err
 	}
-	if err := r.hook(vmid, s["hookscript"], "pre-start"); err != nil {
+	if err := r.runHookscript(vmid, s["hookscript"], "pre-start"); err != nil {
 		return err
 	}
 	if why := r.kvmRefusal(vmid, s); why != "" {
@@ -135,7 +135,7 @@ func (r *VMs) boot(vmid string, s section) error {
 	if err := r.OwnTaps(vmid, pid); err != nil {
 		return err
 	}
-	return r.hook(vmid, s["hookscript"], "post-start")
+	return r.runHookscript(vmid, s["hookscript"], "post-start")
 }
 
 // kvmRefusal is what QEMU or the network script would say against the VM: the

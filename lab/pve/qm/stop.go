@@ -29,14 +29,14 @@ type stopOptions struct {
 func (r *VMs) stop(p schema.Params) error {
 	vmid := p["vmid"]
 	o := stopOptions{skiplock: p.On("skiplock"), force: true, timeout: seconds(p["timeout"], 60*time.Second)}
-	if done, err := r.haRequest("stop", vmid, func(t *VMs) error { return t.end(vmid, o) }); done || err != nil {
+	if done, err := r.haRequest("stop", vmid, func(t *VMs) error { return t.stopKVM(vmid, o) }); done || err != nil {
 		return err
 	}
-	return r.task("qmstop", vmid, func(t *VMs) error {
+	return r.runTask("qmstop", vmid, func(t *VMs) error {
 		if p.On("overrule-shutdown") {
-			t.overrule(vmid)
+			t.cancelShutdownTasks(vmid)
 		}
-		return t.WithLock(vmid, func() error { return t.end(vmid, o) })
+		return t.WithLock(vmid, func() error { return t.stopKVM(vmid, o) })
 	})
 }
 
@@ -47,10 +47,10 @@ func seconds(v string, otherwise time.Duration) time.Duration {
 	return time.Duration(schema.IntOr(v, 0)) * time.Second
 }
 
-// end stops a VM's kvm, as PVE::QemuServer's vm_stop does.
-func (r *VMs) end(vmid string, o stopOptions) error {
+// stopKVM stops a VM's kvm, as PVE::QemuServer's vm_stop does.
+func (r *VMs) stopKVM(vmid string, o stopOptions) error {
 	pid := r.Running(vmid)
-	c, err := r.load(vmid)
+	c, err := r.loadConfig(vmid)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (r *VMs) end(vmid string, o stopOptions) error {
 		if !o.force {
 			return fail.With(255, "VM quit/powerdown failed - got timeout")
 		}
-		if err := r.kill(pid, vmid, asked); err != nil {
+		if err := r.killKVM(pid, vmid, asked); err != nil {
 			return err
 		}
 	}
@@ -91,10 +91,10 @@ func (r *VMs) askToEnd(vmid string, c *conf, o stopOptions) error {
 	if o.shutdown {
 		command = "system_powerdown"
 		if agentEnabled(c.main) {
-			_, err := r.agent(vmid, r.Limits().Agent, "guest-ping", nil)
+			_, err := r.callGuestAgent(vmid, r.Limits().Agent, "guest-ping", nil)
 			if err == nil {
 				// The guest goes down before it can answer.
-				_, err = r.agent(vmid, r.Limits().Agent, "guest-shutdown", map[string]any{"mode": "powerdown"})
+				_, err = r.callGuestAgent(vmid, r.Limits().Agent, "guest-shutdown", map[string]any{"mode": "powerdown"})
 				if err == nil || errors.Is(err, errMute) {
 					return nil
 				}
@@ -121,8 +121,8 @@ func (r *VMs) waitEnd(pid int, vmid string, limit time.Duration) error {
 	return r.Context().Err()
 }
 
-// kill ends a kvm that did not end by itself.
-func (r *VMs) kill(pid int, vmid string, asked error) error {
+// killKVM ends a kvm that did not end by itself.
+func (r *VMs) killKVM(pid int, vmid string, asked error) error {
 	what := "VM still running"
 	if asked != nil {
 		what = "VM quit/powerdown failed"
@@ -148,7 +148,7 @@ func (r *VMs) kill(pid int, vmid string, asked error) error {
 // shutdown is qm shutdown.
 func (r *VMs) shutdown(p schema.Params) error {
 	vmid := p["vmid"]
-	if _, err := r.load(vmid); err != nil {
+	if _, err := r.loadConfig(vmid); err != nil {
 		return err
 	}
 	if r.Running(vmid) != 0 && r.qmpStatus(vmid) == "paused" {
@@ -157,9 +157,9 @@ func (r *VMs) shutdown(p schema.Params) error {
 		}
 		return r.stop(schema.Params{"vmid": vmid, "skiplock": p["skiplock"]})
 	}
-	return r.task("qmshutdown", vmid, func(t *VMs) error {
+	return r.runTask("qmshutdown", vmid, func(t *VMs) error {
 		o := stopOptions{shutdown: true, force: p.On("forceStop"), skiplock: p.On("skiplock"), timeout: seconds(p["timeout"], 60*time.Second)}
-		return t.WithLock(vmid, func() error { return t.end(vmid, o) })
+		return t.WithLock(vmid, func() error { return t.stopKVM(vmid, o) })
 	})
 }
 
@@ -175,16 +175,16 @@ func (r *VMs) reboot(p schema.Params) error {
 			return err
 		}
 
-		if err := t.end(vmid, stopOptions{shutdown: true, timeout: seconds(p["timeout"], 60*time.Second)}); err != nil {
+		if err := t.stopKVM(vmid, stopOptions{shutdown: true, timeout: seconds(p["timeout"], 60*time.Second)}); err != nil {
 			return err
 		}
-		return t.quietly(func(q *VMs) error { return q.startLocked(vmid, false) })
+		return t.runQuietly(func(q *VMs) error { return q.startLocked(vmid, false) })
 	})
 }
 
 // mustRun refuses a VM that is not there or does not run.
 func (r *VMs) mustRun(vmid string) error {
-	if _, err := r.load(vmid); err != nil {
+	if _, err := r.loadConfig(vmid); err != nil {
 		return err
 	}
 	if r.Running(vmid) == 0 {
@@ -193,11 +193,11 @@ func (r *VMs) mustRun(vmid string) error {
 	return nil
 }
 
-// simple runs one QMP command as a task, under the VM's lock. Locks that are
+// runQMPTask runs one QMP command as a task, under the VM's lock. Locks that are
 // in allowed do not stop it.
-func (r *VMs) simple(vmid, typ, command string, skiplock bool, allowed ...string) error {
+func (r *VMs) runQMPTask(vmid, typ, command string, skiplock bool, allowed ...string) error {
 	return r.runLockedTask(typ, vmid, func(t *VMs) error {
-		c, err := t.load(vmid)
+		c, err := t.loadConfig(vmid)
 		if err != nil {
 			return err
 		}
@@ -216,7 +216,7 @@ func (r *VMs) reset(p schema.Params) error {
 	if err := r.mustRun(p["vmid"]); err != nil {
 		return err
 	}
-	return r.simple(p["vmid"], "qmreset", "system_reset", p.On("skiplock"))
+	return r.runQMPTask(p["vmid"], "qmreset", "system_reset", p.On("skiplock"))
 }
 
 // suspend is qm suspend.
@@ -228,13 +228,13 @@ func (r *VMs) suspend(p schema.Params) error {
 	if p.On("todisk") {
 		return r.suspendToDisk(p)
 	}
-	return r.simple(vmid, "qmpause", "stop", p.On("skiplock"), "backup")
+	return r.runQMPTask(vmid, "qmpause", "stop", p.On("skiplock"), "backup")
 }
 
 // resume is qm resume.
 func (r *VMs) resume(p schema.Params) error {
 	vmid := p["vmid"]
-	c, err := r.load(vmid)
+	c, err := r.loadConfig(vmid)
 	if err != nil {
 		return err
 	}
@@ -244,13 +244,13 @@ func (r *VMs) resume(p schema.Params) error {
 	if err := r.mustRun(vmid); err != nil {
 		return err
 	}
-	return r.simple(vmid, "qmresume", "cont", p.On("skiplock"), "backup")
+	return r.runQMPTask(vmid, "qmresume", "cont", p.On("skiplock"), "backup")
 }
 
 // waitStopped is qm wait.
 func (r *VMs) waitStopped(p schema.Params) error {
 	vmid := p["vmid"]
-	if _, err := r.load(vmid); err != nil {
+	if _, err := r.loadConfig(vmid); err != nil {
 		return err
 	}
 	pid := r.Running(vmid)
@@ -268,8 +268,8 @@ func (r *VMs) waitStopped(p schema.Params) error {
 	return nil
 }
 
-// overrule ends the shutdown tasks of a VM that are under way.
-func (r *VMs) overrule(vmid string) {
+// cancelShutdownTasks ends the shutdown tasks of a VM that are under way.
+func (r *VMs) cancelShutdownTasks(vmid string) {
 	list, err := r.TasksOf(vmid, "qmshutdown")
 	if err != nil || len(list) == 0 {
 		return

@@ -39,20 +39,20 @@ func (r *VMs) Commands() map[string]func(schema.Params) error {
 // Verbs are the commands of qm, for checking the name of one.
 func Verbs() []string { return slices.Sorted(maps.Keys(New(nil).Commands())) }
 
-// task runs work as a task of a VM.
-func (r *VMs) task(typ, vmid string, work func(*VMs) error) error {
+// runTask runs work as a task of a VM.
+func (r *VMs) runTask(typ, vmid string, work func(*VMs) error) error {
 	return r.Call.Task(typ, vmid, func(t *node.Call) error { return work(New(t)) })
 }
 
 // runLockedTask runs work as a task that holds the VM's lock file.
 func (r *VMs) runLockedTask(typ, vmid string, work func(*VMs) error) error {
-	return r.task(typ, vmid, func(t *VMs) error {
+	return r.runTask(typ, vmid, func(t *VMs) error {
 		return t.WithLock(vmid, func() error { return work(t) })
 	})
 }
 
-// quietly drops the output of work: a rebooted VM is started by qmeventd.
-func (r *VMs) quietly(work func(*VMs) error) error {
+// runQuietly drops the output of work: a rebooted VM is started by qmeventd.
+func (r *VMs) runQuietly(work func(*VMs) error) error {
 	return r.Call.Quietly(func(q *node.Call) error { return work(New(q)) })
 }
 
@@ -64,11 +64,11 @@ func (r *VMs) haRequest(what, vmid string, do func(*VMs) error) (done bool, err 
 	if err != nil || !managed || r.InTask || withHost {
 		return false, err
 	}
-	return true, r.task("ha"+what, vmid, func(t *VMs) error {
+	return true, r.runTask("ha"+what, vmid, func(t *VMs) error {
 		t.Printf("Requesting HA %s for VM %s\n", what, vmid)
 		if err := cluster.SetHA(t.Node, vmid, map[string]string{"start": "started", "stop": "stopped"}[what]); err != nil {
 			return err
 		}
-		return t.quietly(func(q *VMs) error { return q.WithLock(vmid, func() error { return do(q) }) })
+		return t.runQuietly(func(q *VMs) error { return q.WithLock(vmid, func() error { return do(q) }) })
 	})
 }

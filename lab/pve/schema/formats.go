@@ -27,8 +27,8 @@ func checkFormat(name, value string) string {
 	return ""
 }
 
-// form is a format that one expression tells. A %s in the text is the value.
-func form(expression, why string) func(string) string {
+// regexpFormat is a format that one expression tells. A %s in the text is the value.
+func regexpFormat(expression, why string) func(string) string {
 	re := regexp.MustCompile(expression)
 	return func(v string) string {
 		if re.MatchString(v) {
@@ -38,8 +38,8 @@ func form(expression, why string) func(string) string {
 	}
 }
 
-// known is a format whose values ok recognises.
-func known(ok func(string) bool, why string) func(string) string {
+// predicateFormat is a format whose values ok recognises.
+func predicateFormat(ok func(string) bool, why string) func(string) string {
 	return func(v string) string {
 		if ok(v) {
 			return ""
@@ -66,41 +66,41 @@ var (
 
 // formats are Proxmox's named formats, with what it says of a value that is not of them.
 var formats = map[string]func(string) string{
-	"CIDR":                           known(func(v string) bool { return network(v, isIPv4, 32) || network(v, isIPv6, 128) }, "value does not look like a valid CIDR network"),
+	"CIDR":                           predicateFormat(func(v string) bool { return isCIDR(v, isIPv4, 32) || isCIDR(v, isIPv6, 128) }, "value does not look like a valid CIDR network"),
 	"storage-pair":                   pairFault(storageFault),
-	"address":                        known(isAddress, "value does not look like a valid address: %s"),
-	"disk-size":                      known(diskSize.MatchString, "value does not look like a valid disk size: %s"),
-	"dns-name":                       known(hostName.MatchString, "value does not look like a valid DNS name"),
-	"ipv4":                           known(isIPv4, "value does not look like a valid IPv4 address"),
-	"ipv6":                           known(isIPv6, "value does not look like a valid IPv6 address"),
-	"mac-addr":                       form(`^(?i)[a-f0-9][02468ace](:[a-f0-9]{2}){5}$`, "value does not look like a valid unicast MAC address"),
-	"pve-bridge-id":                  form(`^[-_.\w]+$`, "invalid bridge ID '%s'"),
-	"pve-configid":                   form(`^`+configID+`$`, "invalid configuration ID '%s'"),
-	"pve-cpuset":                     form(`^\s*\d+(-\d+)?(,\d+(-\d+)?)*\s*$`, "unable to parse cpuset option"),
+	"address":                        predicateFormat(isAddress, "value does not look like a valid address: %s"),
+	"disk-size":                      predicateFormat(diskSize.MatchString, "value does not look like a valid disk size: %s"),
+	"dns-name":                       predicateFormat(hostName.MatchString, "value does not look like a valid DNS name"),
+	"ipv4":                           predicateFormat(isIPv4, "value does not look like a valid IPv4 address"),
+	"ipv6":                           predicateFormat(isIPv6, "value does not look like a valid IPv6 address"),
+	"mac-addr":                       regexpFormat(`^(?i)[a-f0-9][02468ace](:[a-f0-9]{2}){5}$`, "value does not look like a valid unicast MAC address"),
+	"pve-bridge-id":                  regexpFormat(`^[-_.\w]+$`, "invalid bridge ID '%s'"),
+	"pve-configid":                   regexpFormat(`^`+configID+`$`, "invalid configuration ID '%s'"),
+	"pve-cpuset":                     regexpFormat(`^\s*\d+(-\d+)?(,\d+(-\d+)?)*\s*$`, "unable to parse cpuset option"),
 	"pve-dir-override":               overrideFault,
 	"pve-hotplug-features":           hotplugFault,
-	"pve-ipv4-config":                known(isIPv4Config, "value does not look like a valid ipv4 network configuration"),
-	"pve-ipv6-config":                known(isIPv6Config, "value does not look like a valid ipv6 network configuration"),
-	"pve-node":                       form(`^`+label+`$`, "value does not look like a valid node name"),
-	"pve-phys-bits":                  known(isPhysBits, "value must be an integer between 8 and 64 or 'host'"),
+	"pve-ipv4-config":                predicateFormat(isIPv4Config, "value does not look like a valid ipv4 network configuration"),
+	"pve-ipv6-config":                predicateFormat(isIPv6Config, "value does not look like a valid ipv6 network configuration"),
+	"pve-node":                       regexpFormat(`^`+label+`$`, "value does not look like a valid node name"),
+	"pve-phys-bits":                  predicateFormat(isPhysBits, "value must be an integer between 8 and 64 or 'host'"),
 	"pve-poolid":                     poolFault,
-	"pve-qm-bootdev":                 known(isBootDevice, "invalid boot device '%s'"),
-	"pve-qm-bootdisk":                known(IsDrive, "invalid boot disk '%s'"),
-	"pve-startup-order":              known(isStartup, "unable to parse startup options"),
-	"pve-storage-content":            known(isContent, "invalid content type '%s'"),
+	"pve-qm-bootdev":                 predicateFormat(isBootDevice, "invalid boot device '%s'"),
+	"pve-qm-bootdisk":                predicateFormat(IsDrive, "invalid boot disk '%s'"),
+	"pve-startup-order":              predicateFormat(isStartup, "unable to parse startup options"),
+	"pve-storage-content":            predicateFormat(isContent, "invalid content type '%s'"),
 	"pve-storage-id":                 storageFault,
-	"pve-storage-options":            form(`^\S+$`, "invalid options '%s'"),
-	"pve-storage-path":               form(`^/[^;()]+`, "value does not look like a valid absolute path"),
-	"pve-storage-portal-dns":         known(isPortal, "value does not look like a valid portal address"),
-	"pve-storage-server":             known(isAddress, "value does not look like a valid server name or IP address"),
-	"pve-storage-vgname":             form(`^(?i)[a-z0-9][a-z0-9\-_.]*[a-z0-9]$`, "lvm name '%s' contains illegal characters"),
-	"pve-storage-zfs-blocksize":      form(`^(?i)(|512|1024|2048|4096|8192|[1248]k|16k|32k|64k|128k|256k|512k|[1248]m|16m)$`, "value '%s' is not a valid ZFS blocksize. Must be a power of 2 between 512B and 16MiB (e.g., 4k, 8k, 16k, 64k, 1m)."),
-	"pve-tag":                        form(`^(?i)[a-z0-9_][a-z0-9_\-+.]*$`, "invalid characters in tag"),
-	"pve-vmid":                       form(`^[1-9][0-9]{2,8}$`, "value does not look like a valid VM ID"),
-	"pve-volume-id":                  known(isVolumeID, "unable to parse volume ID '%s'"),
-	"pve-volume-id-or-absolute-path": known(isVolumeOrPath, "unable to parse volume ID '%s'"),
-	"pve-volume-id-or-qm-path":       known(isMedium, "unable to parse volume ID '%s'"),
-	"urlencoded":                     form(`^[-%a-zA-Z0-9_.!~*'()]*$`, "invalid urlencoded string: %s"),
+	"pve-storage-options":            regexpFormat(`^\S+$`, "invalid options '%s'"),
+	"pve-storage-path":               regexpFormat(`^/[^;()]+`, "value does not look like a valid absolute path"),
+	"pve-storage-portal-dns":         predicateFormat(isPortal, "value does not look like a valid portal address"),
+	"pve-storage-server":             predicateFormat(isAddress, "value does not look like a valid server name or IP address"),
+	"pve-storage-vgname":             regexpFormat(`^(?i)[a-z0-9][a-z0-9\-_.]*[a-z0-9]$`, "lvm name '%s' contains illegal characters"),
+	"pve-storage-zfs-blocksize":      regexpFormat(`^(?i)(|512|1024|2048|4096|8192|[1248]k|16k|32k|64k|128k|256k|512k|[1248]m|16m)$`, "value '%s' is not a valid ZFS blocksize. Must be a power of 2 between 512B and 16MiB (e.g., 4k, 8k, 16k, 64k, 1m)."),
+	"pve-tag":                        regexpFormat(`^(?i)[a-z0-9_][a-z0-9_\-+.]*$`, "invalid characters in tag"),
+	"pve-vmid":                       regexpFormat(`^[1-9][0-9]{2,8}$`, "value does not look like a valid VM ID"),
+	"pve-volume-id":                  predicateFormat(isVolumeID, "unable to parse volume ID '%s'"),
+	"pve-volume-id-or-absolute-path": predicateFormat(isVolumeOrPath, "unable to parse volume ID '%s'"),
+	"pve-volume-id-or-qm-path":       predicateFormat(isMedium, "unable to parse volume ID '%s'"),
+	"urlencoded":                     regexpFormat(`^[-%a-zA-Z0-9_.!~*'()]*$`, "invalid urlencoded string: %s"),
 }
 
 func isIPv4(v string) bool {
@@ -120,20 +120,20 @@ func isPortal(v string) bool {
 	return isIPv6(v) || (m != nil && isAddress(strings.Trim(m[1], "[]")))
 }
 
-// network says whether v is an address with the length of its network's prefix, which
+// isCIDR says whether v is an address with the length of its network's prefix, which
 // Proxmox wants to be 8 at least.
-func network(v string, family func(string) bool, most int) bool {
+func isCIDR(v string, family func(string) bool, most int) bool {
 	address, bits, _ := strings.Cut(v, "/")
 	n, err := strconv.Atoi(bits)
 	return err == nil && family(address) && n >= 8 && n <= most
 }
 
 func isIPv4Config(v string) bool {
-	return v == "dhcp" || v == "manual" || network(v, isIPv4, 32)
+	return v == "dhcp" || v == "manual" || isCIDR(v, isIPv4, 32)
 }
 
 func isIPv6Config(v string) bool {
-	return v == "auto" || v == "dhcp" || v == "manual" || network(v, isIPv6, 128)
+	return v == "auto" || v == "dhcp" || v == "manual" || isCIDR(v, isIPv6, 128)
 }
 
 func isPhysBits(v string) bool {

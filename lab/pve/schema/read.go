@@ -51,7 +51,7 @@ func readSchemas(text string) (sections map[string]Schema, args map[string][]str
 			more[at] = append(more[at], name[1:])
 		default:
 			s := readSetting(rest)
-			for _, key := range numbered(name) {
+			for _, key := range expandNumberedName(name) {
 				sections[at][key] = s
 			}
 		}
@@ -67,8 +67,8 @@ func readSchemas(text string) (sections map[string]Schema, args map[string][]str
 
 var numberRange = regexp.MustCompile(`^(.*)\[(\d+)-(\d+)\]$`)
 
-// numbered gives the names that NAME[0-3] stands for.
-func numbered(name string) []string {
+// expandNumberedName gives the names that NAME[0-3] stands for.
+func expandNumberedName(name string) []string {
 	m := numberRange.FindStringSubmatch(name)
 	if m == nil {
 		return []string{name}
@@ -108,9 +108,9 @@ func readSetting(text string) Setting {
 		case "enum":
 			s.values = readEnum(value)
 		case "min":
-			s.min = number(value)
+			s.min = parseNumber(value)
 		case "max":
-			s.max = number(value)
+			s.max = parseNumber(value)
 		case "minlength":
 			s.minLength, _ = strconv.Atoi(value)
 		case "maxlength":
@@ -132,7 +132,7 @@ func readEnum(text string) []string {
 		case "@disks":
 			values = append(values, DriveNames...)
 		case "@unused":
-			values = append(values, numbered("unused[0-255]")...)
+			values = append(values, expandNumberedName("unused[0-255]")...)
 		default:
 			values = append(values, v)
 		}
@@ -140,7 +140,7 @@ func readEnum(text string) []string {
 	return values
 }
 
-func number(text string) *float64 {
+func parseNumber(text string) *float64 {
 	n, err := strconv.ParseFloat(text, 64)
 	if err != nil {
 		panic(err)

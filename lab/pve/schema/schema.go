@@ -42,7 +42,7 @@ var (
 	// AnyText is an optional text.
 	AnyText = Setting{Optional: true}
 	// Natural is an optional number from 0 on.
-	Natural = Setting{typ: "integer", Optional: true, min: number("0")}
+	Natural = Setting{typ: "integer", Optional: true, min: parseNumber("0")}
 )
 
 // WithKeys joins two schemas.
@@ -88,7 +88,7 @@ func (s Schema) check(prefix string, p map[string]string) map[string]string {
 		switch {
 		case set.alias != "":
 		case given:
-			if why := set.fault(prefix+key, value); why != "" {
+			if why := set.whyInvalid(prefix+key, value); why != "" {
 				add(key, why)
 			}
 		case !set.Optional:
@@ -115,9 +115,9 @@ var (
 	numberForm  = regexp.MustCompile(`^[+-]?(\d+\.\d+|\d+\.|\.\d+|\d+)([eE][+-]?\d+)?$`)
 )
 
-// fault says why value is not one for the setting, or "": in the order of
+// whyInvalid says why value is not one for the setting, or "": in the order of
 // PVE::JSONSchema's check_prop. A failed format brings a line end of its own.
-func (s Setting) fault(path, value string) string {
+func (s Setting) whyInvalid(path, value string) string {
 	isNumber := numberForm.MatchString(value)
 	switch {
 	case s.typ == "boolean" && value != "0" && value != "1",
@@ -170,7 +170,7 @@ func ParseList(section, path, value string) (map[string]string, error) {
 		case m == nil && strings.Contains(part, "="):
 			return got, errors.New("missing key in comma-separated list property")
 		case m == nil:
-			key := s.first()
+			key := s.defaultKey()
 			if key == "" {
 				return got, errors.New("value without key, but schema does not define a default key")
 			}
@@ -180,7 +180,7 @@ func ParseList(section, path, value string) (map[string]string, error) {
 			withoutName = true
 			m = []string{"", key, part}
 		default:
-			if err := s.rename(m, got); err != nil {
+			if err := s.resolveAlias(m, got); err != nil {
 				return got, err
 			}
 		}
@@ -201,8 +201,8 @@ func ParseList(section, path, value string) (map[string]string, error) {
 	return got, errors.New("format error\n" + faultLines(faults))
 }
 
-// first is the part that a value without a name is for.
-func (s Schema) first() string {
+// defaultKey is the part that a value without a name is for.
+func (s Schema) defaultKey() string {
 	for key, set := range s {
 		if set.first {
 			return key
@@ -211,8 +211,8 @@ func (s Schema) first() string {
 	return ""
 }
 
-// rename checks the name in a part NAME=VALUE, and gives an alias its proper name.
-func (s Schema) rename(part []string, got map[string]string) error {
+// resolveAlias checks the name in a part NAME=VALUE, and gives an alias its proper name.
+func (s Schema) resolveAlias(part []string, got map[string]string) error {
 	name := part[1]
 	set, known := s[name]
 	_, twice := got[name]

@@ -66,7 +66,7 @@ func (r *Storages) storageConfig(s *Storage) map[string]any {
 	for k, v := range s.values {
 		m[k] = v
 	}
-	if s.disabled() {
+	if s.isDisabled() {
 		m["disable"] = 1
 	}
 	return m
@@ -131,7 +131,7 @@ func (r *Storages) apiContent(p schema.Params) (any, error) {
 			m["used"] = c.used
 		case "backup":
 			m["subtype"] = "qemu"
-			if _, err := os.Stat(r.file(c.Volume) + protectedSuffix); err == nil {
+			if _, err := os.Stat(r.volumeFile(c.Volume) + protectedSuffix); err == nil {
 				m["protected"] = 1
 			}
 		}

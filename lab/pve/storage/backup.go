@@ -15,7 +15,7 @@ func (r *Storages) extractConfig(p schema.Params) error {
 	if err != nil {
 		return err
 	}
-	text, err := os.ReadFile(r.file(v))
+	text, err := os.ReadFile(r.volumeFile(v))
 	r.Printf("%s\n", text)
 	return err
 }
@@ -26,7 +26,7 @@ func (r *Storages) protectBackup(p schema.Params) (any, error) {
 		return nil, err
 	}
 	if p.On("protected") {
-		return nil, os.WriteFile(r.file(v)+protectedSuffix, nil, 0o644)
+		return nil, os.WriteFile(r.volumeFile(v)+protectedSuffix, nil, 0o644)
 	}
-	return nil, os.RemoveAll(r.file(v) + protectedSuffix)
+	return nil, os.RemoveAll(r.volumeFile(v) + protectedSuffix)
 }

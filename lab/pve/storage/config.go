@@ -123,7 +123,7 @@ func formatStorageCfg(list []*Storage) string {
 	for _, s := range list {
 		fmt.Fprintf(&b, "%s: %s\n", s.Type, s.ID)
 		keys := slices.Clone(s.keys)
-		slices.SortStableFunc(keys, func(x, y string) int { return rank(x) - rank(y) })
+		slices.SortStableFunc(keys, func(x, y string) int { return keyRank(x) - keyRank(y) })
 		for _, k := range keys {
 			if v := s.get(k); k == "disable" || v == "" {
 				fmt.Fprintf(&b, "\t%s\n", k)
@@ -136,7 +136,7 @@ func formatStorageCfg(list []*Storage) string {
 	return b.String()
 }
 
-func rank(key string) int {
+func keyRank(key string) int {
 	if i := slices.Index(keyOrder, key); i >= 0 {
 		return i
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // Folder returns where a storage keeps its volumes, as a path of the lab's machine.
-func (r *Storages) Folder(s *Storage) string { return r.Path(s.base()) }
+func (r *Storages) Folder(s *Storage) string { return r.Path(s.baseDir()) }
 
 // FillMetadata uses up the metadata of a storage's thin pool, or extends it.
 func (r *Storages) FillMetadata(id string, full bool) error {
@@ -32,7 +32,7 @@ func (r *Storages) FillMetadata(id string, full bool) error {
 
 // NoteChange writes the file that LVM writes after each change of a volume group.
 func (r *Storages) NoteChange(s *Storage) error {
-	if !s.lvm() {
+	if !s.isLVM() {
 		return nil
 	}
 	return errors.Join(os.MkdirAll(r.Path("etc/lvm/backup"), 0o700), node.ReplaceFile(r.Path("etc/lvm/backup", s.get("vgname")), nil, 0o600))

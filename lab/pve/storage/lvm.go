@@ -24,11 +24,11 @@ const (
 	usedFolder     = ".used"     // exists once extents were given back
 )
 
-func (s *Storage) lvm() bool { return s.Kind().Called == "lvm" }
+func (s *Storage) isLVM() bool { return s.Kind().Called == "lvm" }
 
 func (s *Storage) thinPool() string { return s.get("vgname") + "/" + s.get("thinpool") }
 
-func (v *Volume) lv() string { return v.Store.get("vgname") + "/" + v.Name }
+func (v *Volume) logicalVolumeName() string { return v.Store.get("vgname") + "/" + v.Name }
 
 // Tools are the programs of LVM, ZFS and QEMU that the lab simulates, by name.
 func (r *Storages) Tools() map[string]func([]string) error {
@@ -76,7 +76,7 @@ func (r *Storages) lvs(args []string) error {
 		return err
 	}
 	for _, s := range list {
-		if !s.lvm() || !r.hasDevices(s) {
+		if !s.isLVM() || !r.hasDevices(s) {
 			continue
 		}
 
@@ -93,7 +93,7 @@ func (r *Storages) lvs(args []string) error {
 		}
 		for _, v := range volumes {
 			state := "a"
-			if r.file(v) != r.Path(v.Path()) {
+			if r.volumeFile(v) != r.Path(v.Path()) {
 				state = "-"
 			}
 			r.Printf("  %s:%s:%s:%s:::\n", s.get("vgname"), v.Name, fmt.Sprintf(attr, state), s.get("thinpool"))
@@ -140,7 +140,7 @@ func (r *Storages) CheckPool(v *Volume) error {
 	case threshold == nil || p.data <= float64(schema.IntOr(string(threshold[1]), 100)):
 		return nil
 	}
-	return fail.With(5, "lvcreate '%s' error:   Cannot create new thin volume, free space in thin pool %s reached threshold.", v.lv(), s.thinPool())
+	return fail.With(5, "lvcreate '%s' error:   Cannot create new thin volume, free space in thin pool %s reached threshold.", v.logicalVolumeName(), s.thinPool())
 }
 
 // AnnounceLV prints what lvcreate says of a new volume or snapshot.
@@ -159,8 +159,8 @@ func (r *Storages) AnnounceLV(s *Storage, name string, size int64) {
 
 // AnnounceRename prints what the storage's own programs say of a renamed volume.
 func (r *Storages) AnnounceRename(from, to *Volume) {
-	if to.Store.lvm() {
-		r.Printf("  Renamed %q to %q in volume group %q\n  Logical volume %s changed.\n", from.Name, to.Name, to.Store.get("vgname"), to.lv())
+	if to.Store.isLVM() {
+		r.Printf("  Renamed %q to %q in volume group %q\n  Logical volume %s changed.\n", from.Name, to.Name, to.Store.get("vgname"), to.logicalVolumeName())
 	}
 }
 
@@ -178,14 +178,14 @@ func (r *Storages) extendLV(v *Volume, want int64) int64 {
 	if size != want {
 		r.Printf("  Rounding size to boundary between physical extents: %s.\n", lvmSize(size))
 	}
-	r.Printf("  Size of logical volume %s changed from %s (%d extents) to %s (%d extents).\n", v.lv(), lvmSize(was), was/extent, lvmSize(size), size/extent)
-	r.Printf("  Logical volume %s successfully resized.\n", v.lv())
+	r.Printf("  Size of logical volume %s changed from %s (%d extents) to %s (%d extents).\n", v.logicalVolumeName(), lvmSize(was), was/extent, lvmSize(size), size/extent)
+	r.Printf("  Logical volume %s successfully resized.\n", v.logicalVolumeName())
 	return size
 }
 
 // leaveOldBytes gives a new thick volume what earlier ones left in its extents.
 func (r *Storages) leaveOldBytes(v *Volume) error {
-	if _, err := os.Stat(r.Path(v.Store.base(), usedFolder)); v.Store.Type != "lvm" || errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(r.Path(v.Store.baseDir(), usedFolder)); v.Store.Type != "lvm" || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	f, err := os.OpenFile(r.Path(v.Path()), os.O_WRONLY, 0)
@@ -215,15 +215,15 @@ func (r *Storages) Deactivate() error {
 
 // activateLV gives a volume its device. In the lab, a clone needs that of its origin too.
 func (r *Storages) activateLV(s *Storage, name string) {
-	device := r.Path(s.base(), name)
-	if s.lvm() && name != "" && os.Rename(r.Path(s.base(), inactiveFolder, name), device) == nil {
+	device := r.Path(s.baseDir(), name)
+	if s.isLVM() && name != "" && os.Rename(r.Path(s.baseDir(), inactiveFolder, name), device) == nil {
 		r.activateLV(s, disk.Backing(device))
 	}
 }
 
-// file is where a volume's bytes are, with or without a device.
-func (r *Storages) file(v *Volume) string {
-	inactive := r.Path(v.Store.base(), inactiveFolder, v.Name)
+// volumeFile is where a volume's bytes are, with or without a device.
+func (r *Storages) volumeFile(v *Volume) string {
+	inactive := r.Path(v.Store.baseDir(), inactiveFolder, v.Name)
 	if _, err := os.Stat(inactive); err == nil {
 		return inactive
 	}

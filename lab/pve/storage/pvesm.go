@@ -36,7 +36,7 @@ type Status struct {
 
 // StatusOf probes a storage; what is wrong with it is said on stderr.
 func (r *Storages) StatusOf(s *Storage) Status {
-	st := Status{Storage: s, enabled: !s.disabled() && s.OnNode(r.Config().NodeName)}
+	st := Status{Storage: s, enabled: !s.isDisabled() && s.OnNode(r.Config().NodeName)}
 	if !st.enabled {
 		return st
 	}
@@ -65,11 +65,11 @@ func (r *Storages) pvesmStatus(p schema.Params) error {
 	var rows [][]string
 	for _, s := range list {
 		// A storage of other nodes is shown as a disabled one, unless content is asked for.
-		usable := !s.disabled() && s.OnNode(r.Config().NodeName)
+		usable := !s.isDisabled() && s.OnNode(r.Config().NodeName)
 		hasContent := usable && slices.ContainsFunc(schema.SplitList(p["content"]), s.Holds)
 		switch {
 		case p["storage"] != "" && s.ID != p["storage"],
-			p.On("enabled") && s.disabled(),
+			p.On("enabled") && s.isDisabled(),
 			p["content"] != "" && !hasContent:
 			continue
 		}
@@ -124,13 +124,13 @@ type content struct {
 func (r *Storages) contents(s *Storage) ([]content, error) {
 	var list []content
 	add := func(v *Volume) {
-		info, err := os.Stat(r.file(v))
+		info, err := os.Stat(r.volumeFile(v))
 		if err != nil {
 			return
 		}
-		c := content{Volume: v, size: info.Size(), ctime: info.ModTime().Unix(), used: allocated(info)}
+		c := content{Volume: v, size: info.Size(), ctime: info.ModTime().Unix(), used: allocatedBytes(info)}
 		if v.Content == "images" {
-			_, c.size, _ = disk.Info(r.file(v))
+			_, c.size, _ = disk.Info(r.volumeFile(v))
 		}
 		list = append(list, c)
 	}
@@ -149,7 +149,7 @@ func (r *Storages) contents(s *Storage) ([]content, error) {
 		if !s.Files() || !s.Holds(typ) {
 			continue
 		}
-		entries, err := os.ReadDir(r.Path(s.folder(typ)))
+		entries, err := os.ReadDir(r.Path(s.contentDir(typ)))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
@@ -164,9 +164,9 @@ func (r *Storages) contents(s *Storage) ([]content, error) {
 	return list, nil
 }
 
-// of says whether a list of one VM's content has the entry: its volumes and backups, and
+// belongsToVM says whether a list of one VM's content has the entry: its volumes and backups, and
 // whatever is nobody's but ISO files and container templates.
-func (c content) of(vmid string) bool {
+func (c content) belongsToVM(vmid string) bool {
 	switch c.Content {
 	case "images", "backup":
 		return c.VMID == vmid
@@ -176,7 +176,7 @@ func (c content) of(vmid string) bool {
 
 // matches reports whether the entry passes the filters content and vmid.
 func (c content) matches(p schema.Params) bool {
-	return (p["content"] == "" || c.Content == p["content"]) && (p["vmid"] == "" || c.of(p["vmid"]))
+	return (p["content"] == "" || c.Content == p["content"]) && (p["vmid"] == "" || c.belongsToVM(p["vmid"]))
 }
 
 // pvesmList is pvesm list.
@@ -272,7 +272,7 @@ func (r *Storages) pvesmPath(p schema.Params) error {
 	if err != nil {
 		return err
 	}
-	if v.Store.disabled() {
+	if v.Store.isDisabled() {
 		return fail.With(255, "storage '%s' is disabled", v.Store.ID)
 	}
 	r.Printf("%s\n", v.Path())

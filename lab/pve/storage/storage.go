@@ -57,7 +57,7 @@ func (s *Storage) content() []string {
 // Holds says whether the storage is for a type of content.
 func (s *Storage) Holds(content string) bool { return slices.Contains(s.content(), content) }
 
-func (s *Storage) disabled() bool {
+func (s *Storage) isDisabled() bool {
 	v, ok := s.values["disable"]
 	return ok && v != "0"
 }
@@ -94,7 +94,7 @@ func (r *Storages) EnabledStorage(id string) (*Storage, error) {
 		return nil, err
 	}
 	switch {
-	case s.disabled():
+	case s.isDisabled():
 		return nil, fail.With(255, "storage '%s' is disabled", id)
 	case !s.OnNode(r.Config().NodeName):
 		return nil, fail.With(255, "storage '%s' is not available on node '%s'", id, r.Config().NodeName)
@@ -122,7 +122,7 @@ func (r *Storages) ExistingVolume(volid string) (*Volume, error) {
 	}
 	if _, err := os.Stat(r.Path(v.Path())); err != nil {
 		if v.Store.Type == "lvmthin" {
-			return v, fail.With(2, "no such logical volume %s", v.lv())
+			return v, fail.With(2, "no such logical volume %s", v.logicalVolumeName())
 		}
 		return v, fail.With(2, "volume '%s' does not exist", volid)
 	}
@@ -142,15 +142,15 @@ func (u Usage) Free() int64 { return max(u.Total-u.Used-u.reserved, 0) }
 // an administrator added.
 const defaultTotal = 100 << 30
 
-// thick says whether a volume takes its whole size at once. On other storages it takes what is written.
-func (s *Storage) thick() bool {
+// isThick says whether a volume takes its whole size at once. On other storages it takes what is written.
+func (s *Storage) isThick() bool {
 	return s.Type == "lvm" || (s.Type == "zfspool" && s.get("sparse") != "1")
 }
 
-// reserves is what an empty volume takes on a thick storage.
-func (s *Storage) reserves(size int64) int64 {
+// reservedBytes is what an empty volume takes on a thick storage.
+func (s *Storage) reservedBytes(size int64) int64 {
 	if s.Type == "zfspool" {
-		return reservation(size)
+		return zvolReservation(size)
 	}
 	return size
 }
@@ -166,7 +166,7 @@ func (r *Storages) usage(s *Storage) Usage {
 		}
 	}
 
-	_ = filepath.WalkDir(r.Path(s.base()), func(path string, d fs.DirEntry, err error) error {
+	_ = filepath.WalkDir(r.Path(s.baseDir()), func(path string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return nil //nolint:nilerr // gone while we looked
@@ -176,10 +176,10 @@ func (r *Storages) usage(s *Storage) Usage {
 		case d.IsDir():
 			return nil
 		}
-		if info, err := d.Info(); err == nil && s.thick() && disk.Backing(path) == "" { // a linked clone reserves nothing
-			u.Used += s.reserves(info.Size())
+		if info, err := d.Info(); err == nil && s.isThick() && disk.Backing(path) == "" { // a linked clone reserves nothing
+			u.Used += s.reservedBytes(info.Size())
 		} else if err == nil {
-			u.Used += allocated(info)
+			u.Used += allocatedBytes(info)
 		}
 		return nil
 	})

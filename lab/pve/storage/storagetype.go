@@ -88,8 +88,8 @@ func (v *Volume) Has(feature string, ofSnapshot bool) bool {
 	return slices.Contains(states, state) || slices.Contains(states, state+":"+v.Format)
 }
 
-// base is the folder on the host that holds the storage's volumes.
-func (s *Storage) base() string {
+// baseDir is the folder on the host that holds the storage's volumes.
+func (s *Storage) baseDir() string {
 	switch s.Type {
 	case "zfspool":
 		return filepath.Join("/dev/zvol", s.get("pool"))
@@ -119,7 +119,7 @@ func (s *Storage) mountpoint() string {
 // activate checks that a storage is there, and makes its folders. storage.cfg is the
 // same on all nodes of a cluster: a storage without a list of nodes need not be here.
 func (r *Storages) activate(s *Storage) error {
-	if err := r.away(s); err != nil {
+	if err := r.removedStorageError(s); err != nil {
 		return err
 	}
 
@@ -129,8 +129,8 @@ func (r *Storages) activate(s *Storage) error {
 		return fail.NotSimulated("storages of type %s", s.Type)
 	case s.Type == "dir" && m != "" && !slices.Contains(r.Config().Mounts, m):
 		return notMounted(s)
-	case s.Files() && stall.Hangs(r.Path(s.base()), stall.ShortTimeout):
-		return unreachable(s)
+	case s.Files() && stall.Hangs(r.Path(s.baseDir()), stall.ShortTimeout):
+		return unreachableError(s)
 	case s.Type == "lvmthin" && !r.hasDevices(s):
 		return noThinPool(s)
 	case s.Type == "zfspool" && !r.hasDevices(s):
@@ -138,7 +138,7 @@ func (r *Storages) activate(s *Storage) error {
 	case s.Type == "lvm" && !r.hasDevices(s):
 		return nil // vgscan finds no such group, and nobody looks at that
 	}
-	return os.MkdirAll(r.Path(s.base()), 0o755)
+	return os.MkdirAll(r.Path(s.baseDir()), 0o755)
 }
 
 // hasDevices says whether the host has the pool or volume group that a storage names.
@@ -161,8 +161,8 @@ func noPool(s *Storage) error {
 	return fail.With(255, "could not activate storage '%s', zfs error: cannot import '%s': no such pool available", s.ID, pool)
 }
 
-// away says why a storage that was taken away cannot be activated.
-func (r *Storages) away(s *Storage) error {
+// removedStorageError says why a storage that was taken away cannot be activated.
+func (r *Storages) removedStorageError(s *Storage) error {
 	if !slices.Contains(r.Config().Faults.StorageOff, s.ID) {
 		return nil
 	}
@@ -176,11 +176,11 @@ func (r *Storages) away(s *Storage) error {
 	case s.mountpoint() != "":
 		return notMounted(s)
 	}
-	return unreachable(s)
+	return unreachableError(s)
 }
 
-func unreachable(s *Storage) error {
-	return fail.With(255, "unable to activate storage '%s' - directory '%s' does not exist or is unreachable", s.ID, s.base())
+func unreachableError(s *Storage) error {
+	return fail.With(255, "unable to activate storage '%s' - directory '%s' does not exist or is unreachable", s.ID, s.baseDir())
 }
 
 // Take moves a storage with all that is on it out of the host's root, or brings it back.
@@ -197,7 +197,7 @@ func (r *Storages) Take(id string, off bool) (changed bool, err error) {
 		return false, fmt.Errorf("the host has no storage %s", id)
 	}
 
-	here := r.Path(s.base())
+	here := r.Path(s.baseDir())
 	there := r.Outside("away", id)
 	if err := os.MkdirAll(filepath.Dir(there), 0o755); err != nil {
 		return false, err

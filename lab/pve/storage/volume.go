@@ -21,15 +21,15 @@ import (
 
 // VolumeSize is a volume's virtual size, 0 when it cannot be read.
 func (r *Storages) VolumeSize(v *Volume) int64 {
-	_, size, err := disk.Info(r.file(v))
+	_, size, err := disk.Info(r.volumeFile(v))
 	if err != nil {
 		return 0
 	}
 	return size
 }
 
-// allocated is what a file really takes, in bytes.
-func allocated(info fs.FileInfo) int64 {
+// allocatedBytes is what a file really takes, in bytes.
+func allocatedBytes(info fs.FileInfo) int64 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		return st.Blocks * 512
 	}
@@ -86,7 +86,7 @@ func (r *Storages) allocLocked(s *Storage, vmid, format, name string, size int64
 	if err := os.MkdirAll(r.Path(filepath.Dir(v.Path())), 0o750); err != nil {
 		return nil, err
 	}
-	if _, err := os.Lstat(r.file(v)); err == nil {
+	if _, err := os.Lstat(r.volumeFile(v)); err == nil {
 		switch s.Kind().Called {
 		case "directory":
 			return nil, fail.With(25, "disk image '%s' already exists", v.Path())
@@ -98,7 +98,7 @@ func (r *Storages) allocLocked(s *Storage, vmid, format, name string, size int64
 	}
 
 	size = RoundUp(size, 512)
-	if s.lvm() && size%extent != 0 {
+	if s.isLVM() && size%extent != 0 {
 		size = RoundUp(size, extent)
 		r.Printf("  Rounding up size to full physical extent %s\n", lvmSize(size))
 	}
@@ -120,10 +120,10 @@ func (r *Storages) allocLocked(s *Storage, vmid, format, name string, size int64
 func (r *Storages) checkRoom(v *Volume, size int64) error {
 	s := v.Store
 	free := r.usage(v.Store).Free()
-	tooLarge := s.thick() && s.reserves(size) > free
+	tooLarge := s.isThick() && s.reservedBytes(size) > free
 	switch {
 	case s.Type == "lvm" && tooLarge:
-		return fail.With(5, "lvcreate '%s' error:   Volume group %q has insufficient free space (%d extents): %d required.", v.lv(), s.get("vgname"), free/extent, size/extent)
+		return fail.With(5, "lvcreate '%s' error:   Volume group %q has insufficient free space (%d extents): %d required.", v.logicalVolumeName(), s.get("vgname"), free/extent, size/extent)
 	case s.Type == "zfspool" && (tooLarge || free == 0):
 		return fail.With(1, "zfs error: cannot create '%s': out of space", v.dataset())
 	}
@@ -133,17 +133,17 @@ func (r *Storages) checkRoom(v *Volume, size int64) error {
 // Grow gives a volume at least the wanted size.
 func (r *Storages) Grow(v *Volume, want int64) error {
 	s := v.Store
-	reserved := s.thick() && disk.Backing(r.file(v)) == ""
-	tooLarge := reserved && s.reserves(want)-s.reserves(r.VolumeSize(v)) > r.usage(s).Free()
+	reserved := s.isThick() && disk.Backing(r.volumeFile(v)) == ""
+	tooLarge := reserved && s.reservedBytes(want)-s.reservedBytes(r.VolumeSize(v)) > r.usage(s).Free()
 	switch {
-	case tooLarge && s.lvm():
+	case tooLarge && s.isLVM():
 		return fail.With(5, "error resizing volume '%s':   Insufficient free space", v.Path())
 	case tooLarge:
 		return fail.With(255, "zfs error: cannot set property for '%s': size is greater than available space", v.dataset())
-	case s.lvm():
+	case s.isLVM():
 		want = r.extendLV(v, want)
 	}
-	return disk.Resize(r.file(v), want)
+	return disk.Resize(r.volumeFile(v), want)
 }
 
 // Announce prints what the storage's own program says when it makes a volume.
@@ -152,7 +152,7 @@ func (r *Storages) Announce(s *Storage, v *Volume, size int64, backing string) {
 	case s.Kind().Called == "lvm":
 		r.AnnounceLV(s, v.Name, size)
 		if s.Type == "lvmthin" {
-			r.Printf("  Logical volume %s changed.\n", v.lv())
+			r.Printf("  Logical volume %s changed.\n", v.logicalVolumeName())
 		}
 	case !s.Files():
 	case v.Format == "raw":
@@ -216,7 +216,7 @@ func (r *Storages) freeLocked(v *Volume) error {
 	snapshots := disk.Chained(r.Path(v.Path()))
 	err := disk.Remove(r.Path(v.Path()))
 	if errors.Is(err, fs.ErrNotExist) {
-		r.Warnf("%s\n", v.gone())
+		r.Warnf("%s\n", v.notFoundMessage())
 		return nil
 	}
 
@@ -224,7 +224,7 @@ func (r *Storages) freeLocked(v *Volume) error {
 		r.Printf("  Logical volume \"%s\" successfully removed.\n", v.Name)
 	}
 	if err == nil && v.Store.Type == "lvm" {
-		err = os.MkdirAll(r.Path(v.Store.base(), usedFolder), 0o755)
+		err = os.MkdirAll(r.Path(v.Store.baseDir(), usedFolder), 0o755)
 	}
 	if err == nil && v.Store.Chained() {
 		err = disk.ChainRemove(r.Path(v.Path()), snapshots)
@@ -235,8 +235,8 @@ func (r *Storages) freeLocked(v *Volume) error {
 	return err
 }
 
-// gone is the storage's message for a volume that is not there.
-func (v *Volume) gone() string {
+// notFoundMessage is the storage's message for a volume that is not there.
+func (v *Volume) notFoundMessage() string {
 	switch v.Store.Kind().Called {
 	case "zfs":
 		return fmt.Sprintf("cannot open '%s/%s': dataset does not exist", v.Store.get("pool"), v.Name)

@@ -163,21 +163,21 @@ func (v *Volume) Path() string {
 	s := v.Store
 	switch {
 	case !s.Files():
-		return filepath.Join(s.base(), v.Name)
+		return filepath.Join(s.baseDir(), v.Name)
 	case v.Content == "images":
-		return filepath.Join(s.folder("images"), v.VMID, v.Name)
+		return filepath.Join(s.contentDir("images"), v.VMID, v.Name)
 	}
-	return filepath.Join(s.folder(v.Content), v.Name)
+	return filepath.Join(s.contentDir(v.Content), v.Name)
 }
 
-// folder is where the storage keeps a type of content: content-dirs can name another.
-func (s *Storage) folder(content string) string {
+// contentDir is where the storage keeps a type of content: content-dirs can name another.
+func (s *Storage) contentDir(content string) string {
 	for _, dir := range schema.SplitList(s.get("content-dirs")) {
 		if typ, path, _ := strings.Cut(dir, "="); typ == content {
-			return filepath.Join(s.base(), path)
+			return filepath.Join(s.baseDir(), path)
 		}
 	}
-	return filepath.Join(s.base(), contentFolder[content])
+	return filepath.Join(s.baseDir(), contentFolder[content])
 }
 
 // GuestVolumes lists the volumes of guests on a storage, of vmid or of all ("").
@@ -190,17 +190,17 @@ func (r *Storages) GuestVolumes(s *Storage, vmid string) ([]*Volume, error) {
 	}
 
 	if !s.Files() {
-		entries, err := os.ReadDir(r.Path(s.base()))
+		entries, err := os.ReadDir(r.Path(s.baseDir()))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
-		inactive, _ := os.ReadDir(r.Path(s.base(), inactiveFolder)) // missing before the first boot
+		inactive, _ := os.ReadDir(r.Path(s.baseDir(), inactiveFolder)) // missing before the first boot
 		for _, e := range append(entries, inactive...) {
 			if e.IsDir() {
 				continue
 			}
 			// ZFS remembers what a clone stands on, LVM's names do not tell.
-			if b := disk.Backing(r.Path(s.base(), e.Name())); b != "" && s.Kind().Called == "zfs" {
+			if b := disk.Backing(r.Path(s.baseDir(), e.Name())); b != "" && s.Kind().Called == "zfs" {
 				add(b + "/" + e.Name())
 			} else {
 				add(e.Name())
@@ -209,12 +209,12 @@ func (r *Storages) GuestVolumes(s *Storage, vmid string) ([]*Volume, error) {
 		return list, nil
 	}
 
-	owners, err := os.ReadDir(r.Path(s.folder("images")))
+	owners, err := os.ReadDir(r.Path(s.contentDir("images")))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	for _, o := range owners {
-		entries, err := os.ReadDir(r.Path(s.folder("images"), o.Name()))
+		entries, err := os.ReadDir(r.Path(s.contentDir("images"), o.Name()))
 		if err != nil {
 			continue
 		}
@@ -224,7 +224,7 @@ func (r *Storages) GuestVolumes(s *Storage, vmid string) ([]*Volume, error) {
 			}
 			name := o.Name() + "/" + e.Name()
 			// A linked clone is named with the volume it stands on. A snapshot of btrfs names no base.
-			backing := disk.Backing(r.Path(s.folder("images"), name))
+			backing := disk.Backing(r.Path(s.contentDir("images"), name))
 			if base, ok := strings.CutPrefix(backing, "../"); ok && s.Type != "btrfs" {
 				name = base + "/" + name
 			}
