@@ -48,7 +48,7 @@ func TestBenchFirstCluster(t *testing.T) {
 func TestBenchApplyOverhead(t *testing.T) {
 	overhead := func(b *bench) time.Duration {
 		took := b.apply()
-		return took - b.waits()
+		return took - b.longestWaitChain()
 	}
 
 	plantest.Comparison{
@@ -65,7 +65,7 @@ func TestBenchSlowPackageMirror(t *testing.T) {
 	const delay = 30 * time.Second
 	withSlowMirror := func(b *bench) time.Duration {
 		file := filepath.Join(b.dir, "lab.json")
-		settings := strings.Replace(read(t, file), "{", fmt.Sprintf(`{"mirrorMs": %d,`, delay.Milliseconds()), 1)
+		settings := strings.Replace(readFile(t, file), "{", fmt.Sprintf(`{"mirrorMs": %d,`, delay.Milliseconds()), 1)
 		if err := os.WriteFile(file, []byte(settings), 0o644); err != nil {
 			t.Fatal(err)
 		}

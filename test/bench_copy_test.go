@@ -27,9 +27,9 @@ import (
 func init() {
 	programs["hl-copy"] = func(ctx context.Context, args []string) int {
 		if args[0] == "send" {
-			return failed(copySend(ctx, after(args, "--dir"), after(args, "--file")))
+			return exitCode(copySend(ctx, flagValue(args, "--dir"), flagValue(args, "--file")))
 		}
-		return failed(copyReceive(ctx, after(args, "--dir"), after(args, "--from"), after(args, "--file")))
+		return exitCode(copyReceive(ctx, flagValue(args, "--dir"), flagValue(args, "--from"), flagValue(args, "--file")))
 	}
 }
 

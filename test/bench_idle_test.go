@@ -23,11 +23,11 @@ func TestBenchIdleController(t *testing.T) {
 	const span = time.Minute
 	b := newBench(t, "--hosts", "1")
 	b.apply()
-	with, scrape := b.watch()
+	with, scrape := b.enableMonitoring()
 	time.Sleep(15 * time.Second) // the first observation, and what the run left to do
 	scrape()
 
-	controller := b.controller()
+	controller := b.controllerPID()
 	agent, driver := b.agentOf("pve1")
 	controllerShare := coreShare(t, controller)
 	agentShare := coreShare(t, agent, driver)
@@ -39,11 +39,11 @@ func TestBenchIdleController(t *testing.T) {
 	b.idleAgent("with metrics", agentShare(), resident(t, agent)+resident(t, driver))
 }
 
-// idle measures the daemons of five hosts while only the controller's background observation runs.
-func (b *bench) idle() {
+// measureIdle measures the daemons of five hosts while only the controller's background observation runs.
+func (b *bench) measureIdle() {
 	const span = 30 * time.Second
 	hosts := []string{"pve1", "pve2", "pve3", "pve4", "pve5"}
-	controllerShare := coreShare(b.t, b.controller())
+	controllerShare := coreShare(b.t, b.controllerPID())
 	agentShares := map[string]func() float64{}
 	for _, host := range hosts {
 		agent, driver := b.agentOf(host)
@@ -69,9 +69,9 @@ func (b *bench) idleAgent(which string, cpu float64, memory int64) {
 	b.figure(memory < 60*megabyte, "idle agent with its driver, %s: %d MB resident (bound 60)", which, memory/megabyte)
 }
 
-// controller returns the process of the controller.
-func (b *bench) controller() int {
-	return b.process("hl-controller", b.dir+"/controllers/controller-1/controller.yaml")
+// controllerPID returns the process of the controller.
+func (b *bench) controllerPID() int {
+	return b.findDaemon("hl-controller", b.dir+"/controllers/controller-1/controller.yaml")
 }
 
 // coreShare starts a measurement. Its result returns the percentage of a core that the processes have used since.
@@ -88,8 +88,8 @@ func coreShare(t *testing.T, pids ...int) func() float64 {
 	return func() float64 { return 100 * (used() - before).Seconds() / time.Since(began).Seconds() }
 }
 
-// watch turns on all ways to watch a lab of one host. It returns them in words, and a scrape of both programs.
-func (b *bench) watch() (with string, scrape func()) {
+// enableMonitoring turns on all ways to watch a lab of one host. It returns them in words, and a scrape of both programs.
+func (b *bench) enableMonitoring() (with string, scrape func()) {
 	t := b.t
 	token := rand.Text()
 	write := func(name, text string) string {
@@ -113,7 +113,7 @@ func (b *bench) watch() (with string, scrape func()) {
 
 	roots := x509.NewCertPool()
 	tokenFile := write("scrape.token", token)
-	roots.AppendCertsFromPEM([]byte(read(t, filepath.Join(b.dir, "pki/trusted.pem"))))
+	roots.AppendCertsFromPEM([]byte(readFile(t, filepath.Join(b.dir, "pki/trusted.pem"))))
 	clients := map[string]*http.Client{}
 	for _, p := range []struct{ role, name, config, address string }{
 		{role: "controller", name: "controller-1", config: controller, address: b.net + ".201:8411"}, {role: "agent", name: "pve1", config: "hosts/pve1/agent/agent.yaml", address: b.net + ".1:8410"},

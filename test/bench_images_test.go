@@ -40,9 +40,9 @@ type source struct {
 	bytes       int64
 }
 
-// padded writes an image into the lab's files that nothing can compress: what it
+// writePaddedImage writes an image into the lab's files that nothing can compress: what it
 // begins with, and random bytes up to its size.
-func (b *bench) padded(name string, begin []byte, size int64) source {
+func (b *bench) writePaddedImage(name string, begin []byte, size int64) source {
 	b.t.Helper()
 	path := filepath.Join(b.dir, "files", name)
 	f, err := os.Create(path)
@@ -69,9 +69,9 @@ func bootSector() []byte {
 	return b
 }
 
-// step has the agent of host pveN fetch an image, and gives the time until the file
+// timeFetchStep has the agent of host pveN fetch an image, and gives the time until the file
 // has its name. The steps of a bench are runs of their own, in order.
-func (b *bench) step(n int, image source, wan bool, peers ...int) time.Duration {
+func (b *bench) timeFetchStep(n int, image source, wan bool, peers ...int) time.Duration {
 	b.t.Helper()
 	target := b.dial("controller-1", pki.RoleAgent, b.agent(n))
 	conn, err := rpc.Dial(target)
@@ -110,15 +110,15 @@ func (b *bench) step(n int, image source, wan bool, peers ...int) time.Duration 
 
 func (b *bench) agent(n int) string { return fmt.Sprintf("%s.%d:8400", b.net, n) }
 
-// below is a folder of host pveN.
-func (b *bench) below(n int, path string) string {
+// hostDir is a folder of host pveN.
+func (b *bench) hostDir(n int, path string) string {
 	return filepath.Join(b.dir, fmt.Sprintf("hosts/pve%d/root", n), path)
 }
 
-// forget removes the images of host pveN.
-func (b *bench) forget(n int) {
+// removeImages removes the images of host pveN.
+func (b *bench) removeImages(n int) {
 	b.t.Helper()
-	if err := os.RemoveAll(b.below(n, "var/lib/vz/template/homelab")); err != nil {
+	if err := os.RemoveAll(b.hostDir(n, "var/lib/vz/template/homelab")); err != nil {
 		b.t.Fatal(err)
 	}
 }
@@ -126,18 +126,18 @@ func (b *bench) forget(n int) {
 // An image from host to host, against two processes that do no more than they must.
 func TestBenchImageTransfer(t *testing.T) {
 	b := newBench(t, "--hosts", "2")
-	image := b.padded("bench.img", bootSector(), transferBytes)
-	b.step(1, image, true)
+	image := b.writePaddedImage("bench.img", bootSector(), transferBytes)
+	b.timeFetchStep(1, image, true)
 
 	// Each copy begins with a sync, so that it does not pay for the deletion of the one before.
 	betweenAgents := func() time.Duration {
-		defer b.forget(2)
+		defer b.removeImages(2)
 		syscall.Sync()
-		return b.step(2, image, false, 1)
+		return b.timeFetchStep(2, image, false, 1)
 	}
 	plain := func() time.Duration {
 		syscall.Sync()
-		return b.copied(image)
+		return b.timePlainCopy(image)
 	}
 
 	// The first copies warm the caches up, and do not count.
@@ -158,8 +158,8 @@ func TestBenchImageTransfer(t *testing.T) {
 	}.Run(t)
 }
 
-// copied gives the time that two processes need.
-func (b *bench) copied(image source) time.Duration {
+// timePlainCopy gives the time that two processes need.
+func (b *bench) timePlainCopy(image source) time.Duration {
 	b.t.Helper()
 	self, err := os.Executable()
 	if err != nil {
@@ -185,7 +185,7 @@ func (b *bench) copied(image source) time.Duration {
 		b.t.Fatal(err)
 	}
 
-	to := b.below(2, "var/lib/vz/copied.img")
+	to := b.hostDir(2, "var/lib/vz/copied.img")
 	text, err := program("receive", "--file", to, "--from", strings.TrimSpace(address)).Output()
 	if err := errors.Join(err, send.Wait(), os.Remove(to)); err != nil {
 		b.t.Fatal(err)
@@ -230,7 +230,7 @@ func serveWAN(t *testing.T, s *wan.Server) string {
 // made and not started.
 func (b *bench) imageSpec(image source, hosts ...int) {
 	b.t.Helper()
-	text, _, ok := strings.Cut(read(b.t, b.spec), "\nguests:\n")
+	text, _, ok := strings.Cut(readFile(b.t, b.spec), "\nguests:\n")
 	if !ok {
 		b.t.Fatalf("the lab's Spec has no guests:\n%s", text)
 	}
@@ -258,15 +258,15 @@ func TestBenchImageOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.imageSpec(source{url: serveWAN(t, server), sha256: hex.EncodeToString(hash.Sum(nil))}, 1, 2, 3, 4, 5)
-	took, readers := b.fetches()
+	took, readers := b.timeFetches()
 	times := float64(server.Count()) / float64(content.Size)
 	b.figure(server.Count() == content.Size, "an image of 512 MiB on 5 hosts, wan bytes / image size: %.2f (bound 1.00); %.1f s until the last has it, %d of 4 got all of it from the one that read the source",
 		times, took.Seconds(), readers)
 }
 
-// fetches applies, and gives the time that the longest fetch took and how many
+// timeFetches applies, and gives the time that the longest fetch took and how many
 // hosts got the image from no other than the host that read the source.
-func (b *bench) fetches() (longest time.Duration, fromReader int) {
+func (b *bench) timeFetches() (longest time.Duration, fromReader int) {
 	b.t.Helper()
 	_, out := b.run(0, "hlctl", "--config", filepath.Join(b.dir, "hlctl.yaml"), "apply", "-f", b.spec, "--yes", "-o", "json")
 	reader := ""

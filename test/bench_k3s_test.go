@@ -29,7 +29,7 @@ func TestBenchK3sFromTheWAN(t *testing.T) {
 
 	b := newBench(t, "--hosts", "6")
 	source := fmt.Sprintf("source: {script: %[1]s%[2]s, releases: %[1]s%[3]s}", server.URL, wan.K3sScript, wan.K3sReleases)
-	spec := regexp.MustCompile(`source: \{.*\}`).ReplaceAllLiteralString(read(t, b.spec), source)
+	spec := regexp.MustCompile(`source: \{.*\}`).ReplaceAllLiteralString(readFile(t, b.spec), source)
 
 	for _, round := range []struct{ what, version string }{{"a new cluster", first}, {"an upgrade", next}} {
 		binary := append(labk3s.StandInBinary(round.version), strings.Repeat("k", 8<<20)...)

@@ -71,7 +71,7 @@ func newBenchOf(t *testing.T, bin string, args ...string) *bench {
 	var cfg struct {
 		Net string `json:"net"`
 	}
-	if err := json.Unmarshal([]byte(read(t, filepath.Join(dir, "lab.json"))), &cfg); err != nil {
+	if err := json.Unmarshal([]byte(readFile(t, filepath.Join(dir, "lab.json"))), &cfg); err != nil {
 		t.Fatal(err)
 	}
 	b.net = cfg.Net
@@ -123,17 +123,17 @@ func TestBenchFiveHosts(t *testing.T) {
 	b := newBench(t, "--hosts", "5", "--qm-cost", "real")
 	b.apply()
 	b.secondApply("--qm-cost real")
-	b.observation()
-	b.idle()
+	b.measureObservation()
+	b.measureIdle()
 	b.secondApplyWhileBackupStorageHangs()
-	b.detection()
+	b.measureDetection()
 }
 
-// waits is the longest chain of waits in a first apply on five hosts.
-func (b *bench) waits() time.Duration {
+// longestWaitChain is the longest chain of waits in a first apply on five hosts.
+func (b *bench) longestWaitChain() time.Duration {
 	b.t.Helper()
 	var waits []wait
-	for line := range strings.Lines(read(b.t, filepath.Join(b.dir, "waits.jsonl"))) {
+	for line := range strings.Lines(readFile(b.t, filepath.Join(b.dir, "waits.jsonl"))) {
 		var w wait
 		if err := json.Unmarshal([]byte(line), &w); err != nil {
 			b.t.Fatal(err)
@@ -152,7 +152,7 @@ func (b *bench) secondApplyWhileBackupStorageHangs() {
 	}
 
 	config := filepath.Join(b.dir, "hosts/pve1/root/etc/pve/storage.cfg")
-	text := read(b.t, config) + "\nnfs: nas\n\tserver 127.0.0.1\n\texport /nas\n\tpath /mnt/pve/nas\n\tcontent backup\n"
+	text := readFile(b.t, config) + "\nnfs: nas\n\tserver 127.0.0.1\n\texport /nas\n\tpath /mnt/pve/nas\n\tcontent backup\n"
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		b.t.Fatal(err)
 	}
@@ -177,9 +177,9 @@ func (b *bench) secondApply(condition string) {
 	b.figure(median < time.Second, "second apply, 5 hosts, %s, %d times: median %.2f s (bound 1 s), worst %.2f s", condition, rounds, median.Seconds(), worst.Seconds())
 }
 
-// observation counts the processes that observations start: calls of simulated
+// measureObservation counts the processes that observations start: calls of simulated
 // programs, and children that the agent or its driver waited for or still have.
-func (b *bench) observation() {
+func (b *bench) measureObservation() {
 	const times = 50
 	conn, err := rpc.Dial(b.dial("controller-1", pki.RoleAgent, b.net+".1:8400"))
 	if err != nil {
@@ -189,7 +189,7 @@ func (b *bench) observation() {
 	client := agentv1.NewAgentServiceClient(conn)
 
 	agent, driver := b.agentOf("pve1")
-	calls := strings.Count(read(b.t, filepath.Join(b.dir, "calls.jsonl")), "\n")
+	calls := strings.Count(readFile(b.t, filepath.Join(b.dir, "calls.jsonl")), "\n")
 	before := childFaults(b.t, agent) + childFaults(b.t, driver)
 	kids := len(children(b.t, agent)) + len(children(b.t, driver))
 	if kids == 0 {
@@ -210,7 +210,7 @@ func (b *bench) observation() {
 	}
 	took := time.Since(began)
 
-	started := strings.Count(read(b.t, filepath.Join(b.dir, "calls.jsonl")), "\n") - calls
+	started := strings.Count(readFile(b.t, filepath.Join(b.dir, "calls.jsonl")), "\n") - calls
 	ended := childFaults(b.t, agent) + childFaults(b.t, driver) - before
 	// The driver's Perl process may end meanwhile: one child fewer, and one that was waited for.
 	more := len(children(b.t, agent)) + len(children(b.t, driver)) - kids + min(int(ended), 1)
@@ -218,9 +218,9 @@ func (b *bench) observation() {
 		"processes started by %d observations: %d calls of programs, %d children (bound 0); %.1f ms each", times, started, more, took.Seconds()*1000/times)
 }
 
-// detection switches a host off again and again until the controller shows it
+// measureDetection switches a host off again and again until the controller shows it
 // as unreachable.
-func (b *bench) detection() {
+func (b *bench) measureDetection() {
 	const rounds = 20
 	conn, err := rpc.Dial(b.dial("admin", pki.RoleController, b.net+".201:8401"))
 	if err != nil {
@@ -290,7 +290,7 @@ func TestBenchPlan(t *testing.T) {
 // agentOf finds the agent of a host and its driver.
 func (b *bench) agentOf(host string) (agent, driver int) {
 	b.t.Helper()
-	agent = b.process("hl-agent", b.dir+"/hosts/"+host+"/agent/agent.yaml")
+	agent = b.findDaemon("hl-agent", b.dir+"/hosts/"+host+"/agent/agent.yaml")
 	for _, child := range children(b.t, agent) {
 		pid, err := strconv.Atoi(child)
 		if err != nil {
@@ -306,8 +306,8 @@ func (b *bench) agentOf(host string) (agent, driver int) {
 	return agent, driver
 }
 
-// process finds a daemon by its configuration.
-func (b *bench) process(program, config string) int {
+// findDaemon finds a daemon by its configuration.
+func (b *bench) findDaemon(program, config string) int {
 	b.t.Helper()
 	folders, err := filepath.Glob("/proc/[0-9]*")
 	if err != nil {
@@ -332,7 +332,7 @@ func argv(pid int) []string {
 // stat is a field of /proc/PID/stat, counted from 1 as in proc(5).
 func stat(t *testing.T, pid, field int) int64 {
 	t.Helper()
-	_, after, ok := strings.Cut(read(t, fmt.Sprintf("/proc/%d/stat", pid)), ") ")
+	_, after, ok := strings.Cut(readFile(t, fmt.Sprintf("/proc/%d/stat", pid)), ") ")
 	fields := strings.Fields(after)
 	if !ok || len(fields) < field-2 {
 		t.Fatalf("/proc/%d/stat = %s, want at least %d fields", pid, after, field)

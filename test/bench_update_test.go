@@ -50,7 +50,7 @@ func TestBenchUpdate(t *testing.T) {
 	together := update()
 
 	times := together.Seconds() / apart.Seconds()
-	boots := len(strings.Fields(read(t, log)))
+	boots := len(strings.Fields(readFile(t, log)))
 	b.figure(times <= bound && boots == guests, "update of %d guests that download for %s: %.0f s, %.2f times the %.0f s of one after the other (bound %.1f), with %d boots",
 		guests, download, together.Seconds(), times, apart.Seconds(), bound, boots)
 }

@@ -48,20 +48,20 @@ func longestChain(waits []wait, servers, agents []string) time.Duration {
 	}
 	var last, first time.Duration
 	for i, host := range servers {
-		last = max(last, covered(before[host])) + covered(join[host])
+		last = max(last, coveredDuration(before[host])) + coveredDuration(join[host])
 		if i == 0 {
 			first = last
 		}
 	}
 	longest := last
 	for _, host := range agents {
-		longest = max(longest, max(first, covered(before[host]))+covered(join[host]))
+		longest = max(longest, max(first, coveredDuration(before[host]))+coveredDuration(join[host]))
 	}
 	return longest
 }
 
-// covered is how much time the waits cover together.
-func covered(waits []wait) time.Duration {
+// coveredDuration is how much time the waits cover together.
+func coveredDuration(waits []wait) time.Duration {
 	sorted := slices.SortedFunc(slices.Values(waits), func(a, b wait) int { return a.Start.Compare(b.Start) })
 	var sum time.Duration
 	var end time.Time

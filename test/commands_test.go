@@ -23,7 +23,7 @@ func commandFaults(f file) (all []string) {
 	if f.test || slices.Contains(manuals, f.name) {
 		return nil
 	}
-	ofDaemons := within(f.dir, []string{"agent", "controller", "internal"})
+	ofDaemons := isInTrees(f.dir, []string{"agent", "controller", "internal"})
 	ast.Inspect(f.ast, func(n ast.Node) bool {
 		if ofDaemons && hasCommand(n) {
 			all = append(all, "has a command of hlctl in a string: use package remediation")
@@ -33,7 +33,7 @@ func commandFaults(f file) (all []string) {
 			return true
 		}
 		switch name := calledName(call); {
-		case ofDaemons && (name == "fmt.Errorf" || name == "errors.New") && slices.ContainsFunc(call.Args, makesWay):
+		case ofDaemons && (name == "fmt.Errorf" || name == "errors.New") && slices.ContainsFunc(call.Args, isFixCall):
 			all = append(all, name+" drops the value of a way out: use remediation.Errorf")
 		case strings.HasPrefix(name, "strings.") && len(call.Args) > 1 && hasCommand(call.Args[1]):
 			all = append(all, "searches a text for a command: use remediation.In")
@@ -68,7 +68,7 @@ func calledName(e ast.Expr) string {
 	return ""
 }
 
-func makesWay(e ast.Expr) bool {
+func isFixCall(e ast.Expr) bool {
 	name := calledName(e)
 	return strings.HasPrefix(name, "remediation.") && !strings.HasSuffix(name, ".Fact")
 }

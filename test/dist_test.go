@@ -19,8 +19,8 @@ import (
 	"testing"
 )
 
-// built are the architectures of the hosts' programs, and the machines for which there is an hlctl.
-func built() (hosts, machines []string) {
+// builtTargets are the architectures of the hosts' programs, and the machines for which there is an hlctl.
+func builtTargets() (hosts, machines []string) {
 	if os.Getenv("HOMELAB_DIST_TARGET") == "dist" {
 		return []string{"amd64"}, []string{"linux-" + runtime.GOARCH}
 	}
@@ -29,7 +29,7 @@ func built() (hosts, machines []string) {
 
 // builtPrograms are the files of all programs that were built.
 func builtPrograms() (names []string) {
-	hosts, machines := built()
+	hosts, machines := builtTargets()
 	for _, arch := range hosts {
 		names = append(names, "hl-agent-linux-"+arch, "hl-controller-linux-"+arch)
 	}
@@ -39,8 +39,8 @@ func builtPrograms() (names []string) {
 	return names
 }
 
-// dist is the folder that make dist or make dist-all has made.
-func dist(t *testing.T) string {
+// distDir is the folder that make dist or make dist-all has made.
+func distDir(t *testing.T) string {
 	t.Helper()
 	dir := os.Getenv("HOMELAB_DIST")
 	if dir == "" {
@@ -52,10 +52,10 @@ func dist(t *testing.T) string {
 	return dir
 }
 
-// one is the file of a pattern.
-func one(t *testing.T, pattern string) string {
+// mustGlobOne is the file of a pattern.
+func mustGlobOne(t *testing.T, pattern string) string {
 	t.Helper()
-	found, err := filepath.Glob(filepath.Join(dist(t), pattern))
+	found, err := filepath.Glob(filepath.Join(distDir(t), pattern))
 	if err != nil {
 		t.Fatalf("%s: filepath.Glob: %v", pattern, err)
 	}
@@ -65,8 +65,8 @@ func one(t *testing.T, pattern string) string {
 	return found[0]
 }
 
-// needs skips a test for the lack of a program, and gives its path.
-func needs(t *testing.T, program string) string {
+// requireProgram skips a test for the lack of a program, and gives its path.
+func requireProgram(t *testing.T, program string) string {
 	t.Helper()
 	path, err := exec.LookPath(program)
 	if err != nil {
@@ -75,7 +75,7 @@ func needs(t *testing.T, program string) string {
 	return path
 }
 
-func says(t *testing.T, program string, args ...string) string {
+func commandOutput(t *testing.T, program string, args ...string) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()
 	if err != nil {
@@ -85,7 +85,7 @@ func says(t *testing.T, program string, args ...string) string {
 }
 
 func TestDistEveryFileOfTheReleaseHasItsChecksum(t *testing.T) {
-	dir := dist(t)
+	dir := distDir(t)
 	data, err := os.ReadFile(filepath.Join(dir, "SHA256SUMS"))
 	if err != nil {
 		t.Fatal(err)
@@ -130,7 +130,7 @@ func TestDistProgramsAreStaticAndForTheirMachine(t *testing.T) {
 	for _, name := range builtPrograms() {
 		arch := name[strings.LastIndex(name, "-")+1:]
 		if strings.Contains(name, "darwin") {
-			f, err := macho.Open(one(t, name))
+			f, err := macho.Open(mustGlobOne(t, name))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -141,7 +141,7 @@ func TestDistProgramsAreStaticAndForTheirMachine(t *testing.T) {
 			continue
 		}
 
-		f, err := elf.Open(one(t, name))
+		f, err := elf.Open(mustGlobOne(t, name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -159,16 +159,16 @@ func TestDistProgramsAreStaticAndForTheirMachine(t *testing.T) {
 func TestDistTheARM64ProgramsRun(t *testing.T) {
 	qemu := ""
 	if runtime.GOARCH != "arm64" {
-		qemu = needs(t, "qemu-aarch64-static")
+		qemu = requireProgram(t, "qemu-aarch64-static")
 	}
 
 	for _, program := range []string{"hlctl", "hl-agent", "hl-controller"} {
 		var said []string
 		for _, arch := range []string{"arm64", "amd64"} {
 			// HOME, so that hlctl finds no configuration, and asks no controller.
-			cmd := exec.CommandContext(t.Context(), one(t, program+"-linux-"+arch), "version")
+			cmd := exec.CommandContext(t.Context(), mustGlobOne(t, program+"-linux-"+arch), "version")
 			if arch != runtime.GOARCH {
-				cmd = exec.CommandContext(t.Context(), qemu, one(t, program+"-linux-"+arch), "version")
+				cmd = exec.CommandContext(t.Context(), qemu, mustGlobOne(t, program+"-linux-"+arch), "version")
 			}
 			cmd.Env = []string{"HOME=" + t.TempDir()}
 			out, err := cmd.Output()
@@ -184,12 +184,12 @@ func TestDistTheARM64ProgramsRun(t *testing.T) {
 	}
 }
 
-// contents are the files in a package.
-func contents(t *testing.T, pattern string) []string {
+// packageFiles are the files in a package.
+func packageFiles(t *testing.T, pattern string) []string {
 	t.Helper()
-	needs(t, "dpkg-deb")
+	requireProgram(t, "dpkg-deb")
 	var files []string
-	for line := range strings.Lines(says(t, "dpkg-deb", "--contents", one(t, pattern))) {
+	for line := range strings.Lines(commandOutput(t, "dpkg-deb", "--contents", mustGlobOne(t, pattern))) {
 		if f := strings.Fields(line); len(f) >= 6 && f[0][0] == '-' {
 			files = append(files, strings.TrimPrefix(f[5], "./"))
 		}
@@ -198,10 +198,10 @@ func contents(t *testing.T, pattern string) []string {
 }
 
 func TestDistThePackagesHoldProgramsManualAndCompletions(t *testing.T) {
-	hosts, _ := built()
+	hosts, _ := builtTargets()
 	for _, arch := range hosts {
 		for name, programs := range map[string][]string{"homelab": {"hl-agent", "hl-controller"}, "hlctl": {"hlctl"}} {
-			files := contents(t, name+"_*_"+arch+".deb")
+			files := packageFiles(t, name+"_*_"+arch+".deb")
 			section := "8"
 			folder := "usr/sbin/"
 			if name == "hlctl" {
@@ -214,7 +214,7 @@ func TestDistThePackagesHoldProgramsManualAndCompletions(t *testing.T) {
 				want = append(want, folder+p, "usr/share/man/man"+section+"/"+p+"."+section+".gz",
 					"usr/share/bash-completion/completions/"+p, "usr/share/zsh/vendor-completions/_"+p, "usr/share/fish/vendor_completions.d/"+p+".fish")
 				// A page for each command, as beside the packages.
-				pages, err := filepath.Glob(filepath.Join(dist(t), "man", p+"-*."+section))
+				pages, err := filepath.Glob(filepath.Join(distDir(t), "man", p+"-*."+section))
 				if err != nil || len(pages) == 0 {
 					t.Errorf("no pages of %s: %v", p, err)
 				}
@@ -224,7 +224,7 @@ func TestDistThePackagesHoldProgramsManualAndCompletions(t *testing.T) {
 			}
 
 			if name == "hlctl" {
-				want = append(want, "usr/share/homelab/"+filepath.Base(one(t, "homelab_*_amd64.deb")))
+				want = append(want, "usr/share/homelab/"+filepath.Base(mustGlobOne(t, "homelab_*_amd64.deb")))
 			} else {
 				want = append(want, "usr/lib/systemd/system/hl-agent.service", "usr/lib/systemd/system/hl-controller.service", "etc/homelab/agent.yaml", "etc/homelab/controller.yaml")
 			}
@@ -239,20 +239,20 @@ func TestDistThePackagesHoldProgramsManualAndCompletions(t *testing.T) {
 }
 
 func TestDistEachArchiveHoldsHlctlAndThePackageForTheHosts(t *testing.T) {
-	_, machines := built()
+	_, machines := builtTargets()
 	for _, machine := range machines {
-		archive := one(t, "hlctl_*_"+strings.Replace(machine, "-", "_", 1)+".tar.gz")
+		archive := mustGlobOne(t, "hlctl_*_"+strings.Replace(machine, "-", "_", 1)+".tar.gz")
 		dir := t.TempDir()
-		says(t, "tar", "-C", dir, "--strip-components=1", "-xzf", archive)
-		says(t, "cmp", dir+"/hlctl", one(t, "hlctl-"+machine))
-		deb := one(t, "homelab_*_amd64.deb")
-		says(t, "cmp", filepath.Join(dir, filepath.Base(deb)), deb)
+		commandOutput(t, "tar", "-C", dir, "--strip-components=1", "-xzf", archive)
+		commandOutput(t, "cmp", dir+"/hlctl", mustGlobOne(t, "hlctl-"+machine))
+		deb := mustGlobOne(t, "homelab_*_amd64.deb")
+		commandOutput(t, "cmp", filepath.Join(dir, filepath.Base(deb)), deb)
 	}
 }
 
 func TestDistLintianFindsNoErrorInThePackages(t *testing.T) {
-	lintian := needs(t, "lintian")
-	hosts, _ := built()
+	lintian := requireProgram(t, "lintian")
+	hosts, _ := builtTargets()
 	var names []string
 	for _, arch := range hosts {
 		names = append(names, "homelab_*_"+arch+".deb", "hlctl_*_"+arch+".deb")
@@ -263,7 +263,7 @@ func TestDistLintianFindsNoErrorInThePackages(t *testing.T) {
 		if os.Getuid() == 0 {
 			args = append(args, "--allow-root")
 		}
-		cmd := exec.CommandContext(t.Context(), lintian, append(args, one(t, name))...)
+		cmd := exec.CommandContext(t.Context(), lintian, append(args, mustGlobOne(t, name))...)
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Errorf("%s: lintian: %v\n%s", name, err, out)
@@ -301,7 +301,7 @@ func TestDistEachOverrideOfLintianHasAReason(t *testing.T) {
 
 func TestDistTheBillOfMaterialsNamesWhatIsInTheProgram(t *testing.T) {
 	for _, program := range []string{"hlctl", "hl-agent", "hl-controller"} {
-		data, err := os.ReadFile(one(t, program+".cdx.json"))
+		data, err := os.ReadFile(mustGlobOne(t, program+".cdx.json"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -324,9 +324,9 @@ func TestDistTheBillOfMaterialsNamesWhatIsInTheProgram(t *testing.T) {
 
 // It is by this that hlctl hosts add knows what it installs.
 func TestDistHlctlKnowsTheChecksumsOfThePackages(t *testing.T) {
-	hosts, machines := built()
+	hosts, machines := builtTargets()
 	for _, arch := range hosts {
-		deb := one(t, "homelab_*_"+arch+".deb")
+		deb := mustGlobOne(t, "homelab_*_"+arch+".deb")
 		data, err := os.ReadFile(deb)
 		if err != nil {
 			t.Fatal(err)
@@ -335,7 +335,7 @@ func TestDistHlctlKnowsTheChecksumsOfThePackages(t *testing.T) {
 
 		for _, machine := range machines {
 			program := "hlctl-" + machine
-			text, err := os.ReadFile(one(t, program))
+			text, err := os.ReadFile(mustGlobOne(t, program))
 			if err != nil {
 				t.Fatalf("os.ReadFile: %v\n%s", err, program)
 			}
@@ -354,22 +354,22 @@ func TestDistMakeInstallAndUninstall(t *testing.T) {
 		t.Skip("HOMELAB_CHECKOUT names no checkout; make dist-check does")
 	}
 
-	files := func() []string { return strings.Fields(says(t, "find", prefix, "!", "-type", "d")) }
-	said := says(t, "make", "-C", checkout, "install", "PREFIX="+prefix)
+	files := func() []string { return strings.Fields(commandOutput(t, "find", prefix, "!", "-type", "d")) }
+	said := commandOutput(t, "make", "-C", checkout, "install", "PREFIX="+prefix)
 	if want := "installed: " + prefix + "/bin/hlctl"; !strings.Contains(said, want) {
 		t.Errorf("output of make install = %q, want it to contain %q", said, want)
 	}
 	if want := "next: hlctl init"; !strings.Contains(said, want) {
 		t.Errorf("output of make install = %q, want it to contain %q", said, want)
 	}
-	if got := says(t, prefix+"/bin/hlctl", "--version"); !strings.HasPrefix(got, "hlctl version ") {
+	if got := commandOutput(t, prefix+"/bin/hlctl", "--version"); !strings.HasPrefix(got, "hlctl version ") {
 		t.Errorf("hlctl --version: %s", got)
 	}
 	if debs, _ := filepath.Glob(prefix + "/lib/homelab/homelab_*_amd64.deb"); len(debs) != 1 {
 		t.Errorf("the package for the hosts is not beside hlctl: %v", files())
 	}
 
-	says(t, "make", "-C", checkout, "uninstall", "PREFIX="+prefix)
+	commandOutput(t, "make", "-C", checkout, "uninstall", "PREFIX="+prefix)
 	if left := files(); len(left) > 0 {
 		t.Errorf("make uninstall left %v", left)
 	}

@@ -61,7 +61,7 @@ type file struct {
 }
 
 func TestLayout(t *testing.T) {
-	files := parse(t, "..")
+	files := parseGoFiles(t, "..")
 	if len(files) < 20 {
 		t.Fatalf("only %d Go files: this looks at the wrong place", len(files))
 	}
@@ -99,29 +99,29 @@ func faults(f file) []string {
 
 	for imp := range f.imports {
 		if inner, ok := strings.CutPrefix(imp, module); ok {
-			if why := wall(f.dir, inner, f.test); why != "" {
+			if why := whyImportForbidden(f.dir, inner, f.test); why != "" {
 				all = append(all, "imports "+inner+": "+why)
 			}
 		}
 		if strings.HasPrefix(imp, "github.com/Telmate/") && f.dir != "cli/pveapi" {
 			all = append(all, "imports "+imp+": only cli/pveapi uses Proxmox's API")
 		}
-		if isPure(f) && within(imp, impure) {
+		if isPure(f) && isInTrees(imp, impure) {
 			all = append(all, "imports "+imp+" in a pure package")
 		}
 	}
 
-	for _, name := range uses(f, "github.com/Telmate/proxmox-api-go/proxmox", []string{"Client", "NewClient", "Debug"}) {
+	for _, name := range usedSelectors(f, "github.com/Telmate/proxmox-api-go/proxmox", []string{"Client", "NewClient", "Debug"}) {
 		all = append(all, "uses "+name+": only Session is safe")
 	}
 	all = append(all, stageFaults(f)...)
 	all = append(all, commandFaults(f)...)
 
 	if isPure(f) {
-		for _, w := range uses(f, "log/slog", writers) {
+		for _, w := range usedSelectors(f, "log/slog", writers) {
 			all = append(all, "uses "+w+" in a pure package")
 		}
-		for _, c := range uses(f, "time", clocks) {
+		for _, c := range usedSelectors(f, "time", clocks) {
 			all = append(all, "uses "+c+" in a pure package: time is an argument")
 		}
 	}
@@ -132,8 +132,8 @@ func faults(f file) []string {
 
 func isPure(f file) bool { return slices.Contains(pure, f.dir) && !f.test }
 
-// wall says why code in folder from may not import folder to, empty when it may.
-func wall(from, to string, test bool) string {
+// whyImportForbidden says why code in folder from may not import folder to, empty when it may.
+func whyImportForbidden(from, to string, test bool) string {
 	top := func(dir string) string { first, _, _ := strings.Cut(dir, "/"); return first }
 	of := top(from)
 	at := top(to)
@@ -173,8 +173,8 @@ func wall(from, to string, test bool) string {
 	return ""
 }
 
-// within says whether one of the trees holds the import.
-func within(imp string, trees []string) bool {
+// isInTrees says whether one of the trees holds the import.
+func isInTrees(imp string, trees []string) bool {
 	for _, t := range trees {
 		if imp == t || strings.HasPrefix(imp, t+"/") {
 			// These compute, they do not connect or write.
@@ -184,8 +184,8 @@ func within(imp string, trees []string) bool {
 	return false
 }
 
-// uses lists the selectors of package pkg that the file has, of those named.
-func uses(f file, pkg string, names []string) []string {
+// usedSelectors lists the selectors of package pkg that the file has, of those named.
+func usedSelectors(f file, pkg string, names []string) []string {
 	local, ok := f.imports[pkg]
 	if !ok {
 		return nil
@@ -207,8 +207,8 @@ func uses(f file, pkg string, names []string) []string {
 	return found
 }
 
-// parse reads all Go files below root but the generated ones.
-func parse(t *testing.T, root string) []file {
+// parseGoFiles reads all Go files below root but the generated ones.
+func parseGoFiles(t *testing.T, root string) []file {
 	t.Helper()
 	var files []file
 	set := token.NewFileSet()
@@ -305,7 +305,7 @@ func TestWalls(t *testing.T) {
 		{from: "cli", to: "cli/hlctl", test: true, ok: false},
 		{from: "agent", to: "test", test: true, ok: false},
 	} {
-		if why := wall(c.from, c.to, c.test); (why == "") != c.ok {
+		if why := whyImportForbidden(c.from, c.to, c.test); (why == "") != c.ok {
 			t.Errorf("wall(%s, %s, test %t) = %q, want allowed: %t", c.from, c.to, c.test, why, c.ok)
 		}
 	}

@@ -31,7 +31,7 @@ func TestEveryLinkInTheDocsLeadsSomewhere(t *testing.T) {
 			if strings.HasPrefix(target, "#") {
 				target = filepath.Base(page) + target
 			}
-			if err := follow(t, filepath.Join(filepath.Dir(page), target)); err != nil {
+			if err := checkLink(t, filepath.Join(filepath.Dir(page), target)); err != nil {
 				t.Errorf("%s has a broken link: %v", page, err)
 			}
 		}
@@ -49,7 +49,7 @@ func TestEveryPageThatTheCodeNamesExists(t *testing.T) {
 			continue
 		}
 		for _, m := range namedPage.FindAllStringSubmatch(text, -1) {
-			if err := follow(t, filepath.Join("..", m[1])); err != nil {
+			if err := checkLink(t, filepath.Join("..", m[1])); err != nil {
 				t.Errorf("%s names a missing page: %v", file, err)
 			}
 		}
@@ -68,8 +68,8 @@ func linksOf(t *testing.T, page string) (targets []string) {
 	return targets
 }
 
-// follow checks that a file exists, and that it has the heading of the anchor, as GitHub names it.
-func follow(t *testing.T, target string) error {
+// checkLink checks that a file exists, and that it has the heading of the anchor, as GitHub names it.
+func checkLink(t *testing.T, target string) error {
 	t.Helper()
 	file, anchor, _ := strings.Cut(target, "#")
 	if _, err := os.Stat(file); err != nil || anchor == "" {

@@ -10,9 +10,9 @@ import (
 )
 
 // A test that is renamed must not drop out of its list unseen.
-func TestTheListsNameTestsThatExist(t *testing.T) {
+func TestListsNameTestsThatExist(t *testing.T) {
 	folders := map[string]string{}
-	for _, f := range parse(t, "..") {
+	for _, f := range parseGoFiles(t, "..") {
 		for _, decl := range f.ast.Decls {
 			if fn, ok := decl.(*ast.FuncDecl); ok && f.test {
 				folders[fn.Name.Name] = f.dir
@@ -51,7 +51,7 @@ func TestEveryTestHasASchedule(t *testing.T) {
 	}
 	inCI := []string{"race", "!race", "unix"}
 	scheduled := scheduledTargets(t)
-	for _, f := range parse(t, "..") {
+	for _, f := range parseGoFiles(t, "..") {
 		if !f.test || len(f.ast.Comments) == 0 {
 			continue
 		}

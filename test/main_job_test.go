@@ -50,33 +50,33 @@ var programs = map[string]func(ctx context.Context, args []string) int{
 	"hl-agent": func(ctx context.Context, args []string) int {
 		if len(args) > 0 && args[0] == "driver" {
 			signal.Ignore(os.Interrupt)
-			cfg := proxmox.Config{Root: after(args, "--root"), Proc: after(args, "--proc"), State: after(args, "--state"), Log: driver.PluginLog()}
+			cfg := proxmox.Config{Root: flagValue(args, "--root"), Proc: flagValue(args, "--proc"), State: flagValue(args, "--state"), Log: driver.PluginLog()}
 			d := proxmox.New(cfg)
 			context.AfterFunc(ctx, d.End)
 			driver.Serve(d)
 			return 0
 		}
-		cfg, err := agent.LoadConfig(after(args, "--config"))
+		cfg, err := agent.LoadConfig(flagValue(args, "--config"))
 		if err != nil {
-			return failed(err)
+			return exitCode(err)
 		}
-		return failed(agent.New(cfg, slog.New(slog.NewTextHandler(os.Stderr, nil))).Run(ctx))
+		return exitCode(agent.New(cfg, slog.New(slog.NewTextHandler(os.Stderr, nil))).Run(ctx))
 	},
 	"hl-controller": func(ctx context.Context, args []string) int {
-		cfg, err := controller.LoadConfig(after(args, "--config"))
+		cfg, err := controller.LoadConfig(flagValue(args, "--config"))
 		if err != nil {
-			return failed(err)
+			return exitCode(err)
 		}
 		c, err := controller.New(cfg, "test", slog.New(slog.NewTextHandler(os.Stderr, nil)))
 		if err != nil {
-			return failed(err)
+			return exitCode(err)
 		}
-		return failed(c.Run(ctx))
+		return exitCode(c.Run(ctx))
 	},
 	"hl-lab": func(ctx context.Context, args []string) int {
 		cmd := lab.Command()
 		cmd.SetArgs(args)
-		return failed(cmd.ExecuteContext(ctx))
+		return exitCode(cmd.ExecuteContext(ctx))
 	},
 	"hlctl": func(ctx context.Context, args []string) int {
 		return cli.Main(ctx, args, os.Stdin, os.Stdout, os.Stderr)
@@ -85,17 +85,17 @@ var programs = map[string]func(ctx context.Context, args []string) int{
 	// and Ctrl-C run no cleanup.
 	"hl-undertaker": func(_ context.Context, args []string) int {
 		_, _ = io.Copy(io.Discard, os.Stdin)
-		dir := after(args, "--dir")
+		dir := flagValue(args, "--dir")
 		var down error
 		if l, err := lab.Open(dir); err == nil {
 			down = l.Down()
 		}
-		unlock(dir)
-		return failed(errors.Join(down, os.RemoveAll(dir)))
+		makeWritable(dir)
+		return exitCode(errors.Join(down, os.RemoveAll(dir)))
 	},
 }
 
-func failed(err error) int {
+func exitCode(err error) int {
 	if err == nil {
 		return 0
 	}
@@ -103,8 +103,8 @@ func failed(err error) int {
 	return 1
 }
 
-// after is the value of a flag.
-func after(args []string, flag string) string {
+// flagValue is the value of a flag.
+func flagValue(args []string, flag string) string {
 	for i, a := range args {
 		if v, ok := strings.CutPrefix(a, flag+"="); ok {
 			return v
@@ -227,11 +227,11 @@ func TestMainJob(t *testing.T) {
 		t.Errorf("guests = %+v, want 3", guests)
 	}
 
-	calls := read(t, filepath.Join(dir, "calls.jsonl"))
+	calls := readFile(t, filepath.Join(dir, "calls.jsonl"))
 	if again := hlctl(0, "apply", "-f", spec, "--yes", "-o", "json"); !strings.Contains(again, `"mutatingCalls":0,`) {
 		t.Errorf("the second apply changed something:\n%s", again)
 	}
-	if read(t, filepath.Join(dir, "calls.jsonl")) != calls {
+	if readFile(t, filepath.Join(dir, "calls.jsonl")) != calls {
 		t.Error("the second apply called programs")
 	}
 	hlctl(0, "plan", "-f", spec)
@@ -248,7 +248,7 @@ func mustBeInEverydayWords(t *testing.T, screen string) {
 	}
 }
 
-func read(t *testing.T, path string) string {
+func readFile(t *testing.T, path string) string {
 	t.Helper()
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -264,7 +264,7 @@ func racesIn(t *testing.T, dir string) {
 	logs, _ := filepath.Glob(filepath.Join(dir, "log/*.log"))
 	guests, _ := filepath.Glob(filepath.Join(dir, "hosts/*/root/var/log/kvm/*.log"))
 	for _, file := range append(logs, guests...) {
-		text := read(t, file)
+		text := readFile(t, file)
 		if i := strings.Index(text, "DATA RACE"); i >= 0 {
 			t.Errorf("%s reports a data race: %.4000s", file, text[i:])
 		}
@@ -274,8 +274,8 @@ func racesIn(t *testing.T, dir string) {
 	}
 }
 
-// unlock makes the folders of guests writable, which they are not always.
-func unlock(dir string) {
+// makeWritable makes the folders of guests writable, which they are not always.
+func makeWritable(dir string) {
 	_ = filepath.WalkDir(dir, func(path string, d fs.DirEntry, _ error) error {
 		if d != nil && d.IsDir() {
 			return os.Chmod(path, 0o700)

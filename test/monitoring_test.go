@@ -72,7 +72,7 @@ func TestMonitoringNamesMetricsThatExist(t *testing.T) {
 	}
 }
 
-func TestTheDashboardIsWhole(t *testing.T) {
+func TestDashboardIsComplete(t *testing.T) {
 	data, err := os.ReadFile(filepath.Join(monitoring, "grafana-dashboard.json"))
 	if err != nil {
 		t.Fatal(err)
@@ -118,7 +118,7 @@ func TestTheDashboardIsWhole(t *testing.T) {
 	}
 }
 
-func TestTheAlertRules(t *testing.T) {
+func TestAlertRules(t *testing.T) {
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
 		t.Skip("no promtool here; it is in Debian's package prometheus")

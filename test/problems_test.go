@@ -94,7 +94,7 @@ func TestAllConsumersAgree(t *testing.T) {
 
 // A dead controller sends nothing, so each consumer has its own way to tell. homelab.rules.test.yml has that of
 // Prometheus, and inHomeAssistant checks that the entities become unavailable.
-func TestADeadControllerIsNeverHealthy(t *testing.T) {
+func TestDeadControllerIsNeverHealthy(t *testing.T) {
 	if got := inDashboard(t, nil); got != "controller-silent critical" {
 		t.Errorf("the dashboard shows %q", got)
 	}

@@ -45,7 +45,7 @@ func stageFaults(f file) (all []string) {
 	}
 
 	if f.dir != planner+"/assess/cluster" {
-		for _, use := range uses(f, module+"internal/k3s", []string{"Quorum", "Tolerance", "CanLose", "CanStop"}) {
+		for _, use := range usedSelectors(f, module+"internal/k3s", []string{"Quorum", "Tolerance", "CanLose", "CanStop"}) {
 			all = append(all, "uses "+strings.TrimPrefix(use, module)+": quorum arithmetic belongs to cluster.Tally")
 		}
 	}
@@ -54,7 +54,7 @@ func stageFaults(f file) (all []string) {
 		return all
 	}
 	// Package decide reads the step that it checks again, and package plan returns steps.
-	if (stage == 0 || f.dir == planner+"/rollout") && len(uses(f, module+"gen/homelab/v1", []string{"Step"})) > 0 {
+	if (stage == 0 || f.dir == planner+"/rollout") && len(usedSelectors(f, module+"gen/homelab/v1", []string{"Step"})) > 0 {
 		all = append(all, "uses the type Step: this stage does not know steps")
 	}
 	if buildsStep(f) {
@@ -74,7 +74,7 @@ func buildsStep(f file) (builds bool) {
 	return builds
 }
 
-func TestTheStagesOfThePlanner(t *testing.T) {
+func TestPlannerStages(t *testing.T) {
 	imports := func(dir string) string { return "import _ \"" + module + dir + "\"" }
 	const messages, k3s = "import v1 \"" + module + "gen/homelab/v1\"\n", "import \"" + module + "internal/k3s\"\n"
 

@@ -17,7 +17,7 @@ import (
 
 var units = []string{"hl-agent.service", "hl-controller.service"}
 
-func analyze(t *testing.T, args ...string) string {
+func runSystemdAnalyze(t *testing.T, args ...string) string {
 	t.Helper()
 	program, err := exec.LookPath("systemd-analyze")
 	if err != nil {
@@ -33,7 +33,7 @@ func analyze(t *testing.T, args ...string) string {
 	return out.String()
 }
 
-func unit(t *testing.T, name string) string {
+func readUnitFile(t *testing.T, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "deploy", "systemd", name))
 	if err != nil {
@@ -45,13 +45,13 @@ func unit(t *testing.T, name string) string {
 func TestSystemdUnderstandsTheUnits(t *testing.T) {
 	for _, name := range units {
 		// The program is not installed where this runs.
-		text := regexp.MustCompile(`(?m)^ExecStart=\S+`).ReplaceAllString(unit(t, name), "ExecStart=/bin/true")
+		text := regexp.MustCompile(`(?m)^ExecStart=\S+`).ReplaceAllString(readUnitFile(t, name), "ExecStart=/bin/true")
 		file := filepath.Join(t.TempDir(), name)
 		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 
-		for line := range strings.Lines(analyze(t, "verify", "--man=no", file)) {
+		for line := range strings.Lines(runSystemdAnalyze(t, "verify", "--man=no", file)) {
 			// Older than 254, as the unit says.
 			if !strings.Contains(line, "'RestartSteps'") && !strings.Contains(line, "'RestartMaxDelaySec'") {
 				t.Errorf("systemd-analyze objects to %s: %s", name, line)
@@ -62,9 +62,9 @@ func TestSystemdUnderstandsTheUnits(t *testing.T) {
 
 func TestEachPointThatSystemdCountsAgainstAUnitIsExplainedInIt(t *testing.T) {
 	for _, name := range units {
-		text := unit(t, name)
+		text := readUnitFile(t, name)
 		said := regexp.MustCompile(`[A-Z][A-Za-z]+\*?`).FindAllString(strings.Join(regexp.MustCompile(`(?m)^#.*$`).FindAllString(text, -1), "\n"), -1)
-		report := analyze(t, "security", "--offline=yes", "--no-pager", filepath.Join("..", "deploy", "systemd", name))
+		report := runSystemdAnalyze(t, "security", "--offline=yes", "--no-pager", filepath.Join("..", "deploy", "systemd", name))
 		counted := regexp.MustCompile(`(?m)^\W*✗ ([A-Za-z]+)=`).FindAllStringSubmatch(report, -1)
 		if len(counted) == 0 {
 			t.Errorf("%s: no points in:\n%s", name, report)
@@ -81,8 +81,8 @@ func TestEachPointThatSystemdCountsAgainstAUnitIsExplainedInIt(t *testing.T) {
 }
 
 // What a guest would inherit for life, and what would kill a qm at work.
-func TestTheAgentsUnitGivesNothingToItsChildren(t *testing.T) {
-	text := unit(t, "hl-agent.service")
+func TestAgentUnitGivesNothingToItsChildren(t *testing.T) {
+	text := readUnitFile(t, "hl-agent.service")
 	inherited := regexp.MustCompile(`(?m)^(User|Group|DynamicUser|Private\w+|Protect\w+|Restrict[A-QS-Z]\w+|ReadOnlyPaths|ReadWritePaths|InaccessiblePaths|BindPaths|RootDirectory|` +
 		`NoNewPrivileges|SystemCall\w+|LockPersonality|MemoryDenyWriteExecute|CapabilityBoundingSet|AmbientCapabilities|SecureBits|Limit\w+|OOMScoreAdjust|UMask|` +
 		`Nice|CPUScheduling\w+|CPUAffinity|IOScheduling\w+|NUMA\w+|Personality|Device\w+|IPAddress\w+|Memory\w+|Tasks\w+|CPUQuota|Environment\w*|PAMName)=`)
@@ -101,7 +101,7 @@ func TestTheAgentsUnitGivesNothingToItsChildren(t *testing.T) {
 
 // The configurations in the package hold nothing but comments: a setting is one whose
 // mark is followed by no space. With all of them in force they must be right.
-func TestTheConfigurationsInThePackageAreRight(t *testing.T) {
+func TestPackagedConfigsAreValid(t *testing.T) {
 	for name, load := range map[string]func(string) error{
 		"agent.yaml":      func(f string) error { _, err := agent.LoadConfig(f); return err },
 		"controller.yaml": func(f string) error { _, err := controller.LoadConfig(f); return err },

@@ -23,7 +23,7 @@ func (l *lab) staticAddress(suffix string) doc {
 
 // k3s and etcd follow the new addresses, and no VM is recreated.
 func TestAddressOfAServerChanges(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{})
 	dhcp := doc{"networks": []string{"lan"}}
 	l.changeSpec(withGuestKeys("k3s-4", doc{"host": "pve3", "k3s": doc{"role": "agent"}}), withGuestKeys("k3s-4", l.staticAddress(".104")))
@@ -36,7 +36,7 @@ func TestAddressOfAServerChanges(t *testing.T) {
 		l.killWhen(l.spec, "join", startOfStep("join/pve1/k3s-1"), l.aimAt("pve1", "agent", "controller"))
 		l.converge(l.spec)
 
-		l.mustBeHealthy(names(4)...)
+		l.mustBeHealthy(guestNames(4)...)
 		l.mustHave("k3s-1", "ip="+l.net+".111/24")
 		l.mustUse("k3s-1", ".111", "cluster-init: true", server)
 		l.mustUse("k3s-4", ".104", "server: https://"+l.net, worker)
@@ -51,7 +51,7 @@ func TestAddressOfAServerChanges(t *testing.T) {
 		}
 		l.converge(l.spec)
 
-		l.mustBeHealthy(names(4)...)
+		l.mustBeHealthy(guestNames(4)...)
 		l.mustUse("k3s-2", ".192", "", second)
 		l.mustUse("k3s-3", ".193", "", third)
 		l.mustChangeNothing(l.spec)
@@ -60,22 +60,22 @@ func TestAddressOfAServerChanges(t *testing.T) {
 
 // Another router gives all guests other leases, also the only server of their cluster.
 func TestAddressOfEveryNodeChanges(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
-	spec := l.edited(l.hasty(l.spec), func(d doc) {
-		for _, guest := range names(2) {
+	spec := l.writeEditedSpec(l.withShortTimeouts(l.spec), func(d doc) {
+		for _, guest := range guestNames(2) {
 			at(d, "guests", guest)["networks"] = []string{"lan"}
 		}
 	})
 	l.mustApply(spec, 0)
 	server := l.portrait("k3s-1")
 	agent := l.portrait("k3s-2")
-	for i, guest := range names(2) {
+	for i, guest := range guestNames(2) {
 		l.fault("dhcp-lease", guest, fmt.Sprintf("%s.%d", l.net, 191+i))
 		l.qm(fmt.Sprintf("pve%d", i+1), "reboot", fmt.Sprint(201+i))
 	}
 	l.converge(spec)
-	l.mustBeHealthy(names(2)...)
+	l.mustBeHealthy(guestNames(2)...)
 	l.mustUse("k3s-1", ".191", "cluster-init: true", server)
 	l.mustUse("k3s-2", ".192", "server: https://"+l.net+".191:6443", agent)
 	l.mustChangeNothing(spec)

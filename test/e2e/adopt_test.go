@@ -22,7 +22,7 @@ users:
 `
 
 func TestAdoptManagesAVMThatWasCreatedByHand(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 1})
 	l.mustApply(l.spec, 0)
 
@@ -58,7 +58,7 @@ func adoptImportedVM(l *lab) {
 	r.mustExit(l.t, 0)
 	r.wantStderr(l.t, "hlctl guests adopt media -f "+l.spec)
 
-	before := l.keep("117")
+	before := l.snapshotVMs("117")
 	l.mustDo(0, "guests", "adopt", "media", "-f", l.spec)
 	l.mustChangeNothing(l.spec)
 	conf := l.confOf("media")

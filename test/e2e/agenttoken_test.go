@@ -5,18 +5,18 @@ package e2e
 import "testing"
 
 func TestAgentTokenSurvivesJoinRotationAndRestore(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{hosts: 4})
-	all := l.hasty(l.spec)
-	all = l.edited(all, func(d doc) {
+	all := l.withShortTimeouts(l.spec)
+	all = l.writeEditedSpec(all, func(d doc) {
 		own := doc{"path": "/etc/rancher/k3s/config.yaml.d/own.yaml", "content": "agent-token: zebra\n"}
 		at(d, "guests", "k3s-1")["cloudInit"] = doc{"write_files": []doc{own}}
 	})
-	l.mustApply(l.edited(all, func(d doc) { d["guests"] = doc{"k3s-1": at(d, "guests", "k3s-1")} }), 0)
+	l.mustApply(l.writeEditedSpec(all, func(d doc) { d["guests"] = doc{"k3s-1": at(d, "guests", "k3s-1")} }), 0)
 	mustHaveIt := func() {
 		t.Helper()
-		l.restartTwice(names(3)...)
-		l.mustBeHealthy(names(4)...)
+		l.restartTwice(guestNames(3)...)
+		l.mustBeHealthy(guestNames(4)...)
 		l.inGuest("k3s-2", "grep -q ::node:zebra /var/lib/rancher/k3s/server/agent-token")
 		l.inGuest("k3s-4", "grep -q ::node:zebra /etc/rancher/k3s/token")
 		l.mustChangeNothing(all)

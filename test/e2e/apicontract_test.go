@@ -149,10 +149,10 @@ func kubectlCalls() []kubectlCall {
 // Each kubectl command of the product does the same to a real API server and to the lab's, as far as the product
 // reads it.
 func TestKubectlGetsTheSameAnswersFromLabAndKubernetes(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	api := startAPIServer(t)
 	l := newLab(t, options{hosts: 2, more: realNodeGrace})
-	l.mustApply(l.edited(l.spec, func(d doc) { at(d, "k3s")["manifests"] = []doc{{"db": contractManifest}} }), 0)
+	l.mustApply(l.writeEditedSpec(l.spec, func(d doc) { at(d, "k3s")["manifests"] = []doc{{"db": contractManifest}} }), 0)
 
 	inLab := func(c kubectlCall) result {
 		guest := map[bool]string{false: "k3s-1", true: "k3s-2"}[c.agent]

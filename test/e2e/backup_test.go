@@ -74,13 +74,13 @@ func (l *lab) removeAll(pattern string) {
 }
 
 func TestBackupsAreCopiedVerifiedAndRestored(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{})
 	usb := t.TempDir()
 	key := " --fleet-key " + l.path("pki", "fleet.key")
 	l.mustPrint(1, "backup create", "no Spec was applied yet")
 
-	spec := l.hasty(l.spec, oneServer, func(d doc) { d["backups"] = doc{"folder": usb, "keep": 1} })
+	spec := l.withShortTimeouts(l.spec, oneServer, func(d doc) { d["backups"] = doc{"folder": usb, "keep": 1} })
 	l.mustApply(spec, 0)
 	first := l.awaitBackup("", "controller-1", "pve1", "pve2")
 	l.mustPrint(0, "spec", "folder: "+usb)
@@ -168,12 +168,12 @@ func (s *seaweed) setQuota(t *testing.T, mebibytes int) {
 }
 
 func TestBackupsGoToARealS3Server(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	s3 := startSeaweed(t)
 	l := newLab(t, options{hosts: 1, more: realNodeGrace})
 	bucket := "http://" + s3.address + "/homelab/fleet"
 	keys := l.path("files", "s3.env")
-	spec := l.hasty(l.spec, func(d doc) { d["backups"] = doc{"s3": doc{"url": bucket, "credentials": keys}, "keep": 2} })
+	spec := l.withShortTimeouts(l.spec, func(d doc) { d["backups"] = doc{"s3": doc{"url": bucket, "credentials": keys}, "keep": 2} })
 	l.mustApply(spec, 0)
 	l.mustPrint(3, "backup create", "file "+keys+" does not exist", "copy verified: pve1")
 

@@ -14,13 +14,13 @@ func TestBenchWritesDuringRecreations(t *testing.T) {
 	l.applyChanges()
 	cluster := l.openEtcd("k3s-1")
 
-	endWatch := watchQuorum(cluster.through(1), cluster.through(2), cluster.through(3))
-	for _, server := range names(3) {
+	endWatch := watchQuorum(cluster.clientFor(1), cluster.clientFor(2), cluster.clientFor(3))
+	for _, server := range guestNames(3) {
 		l.mustDo(0, "guests", "recreate", server)
 	}
 	saw := endWatch()
 
-	l.mustHaveKept(saw)
+	l.mustHaveKeptQuorum(saw)
 	t.Logf("longest pause between etcd writes: %v (bound %v)", saw.longestPause, bound)
 	if saw.longestPause > bound {
 		t.Fail()

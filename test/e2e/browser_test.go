@@ -47,7 +47,7 @@ func chromium(t *testing.T) string {
 			return path
 		}
 	}
-	lacks(t, "Chromium")
+	skipForMissing(t, "Chromium")
 	return ""
 }
 
@@ -185,8 +185,8 @@ func (b *browser) awaitScript(script, pattern string) {
 	})
 }
 
-// says waits until the open page says a text, without loading it again.
-func (b *browser) says(text string) {
+// awaitText waits until the open page says a text, without loading it again.
+func (b *browser) awaitText(text string) {
 	b.t.Helper()
 	b.awaitScript("document.body.innerText", regexp.QuoteMeta(text))
 }
@@ -194,12 +194,12 @@ func (b *browser) says(text string) {
 // click clicks the link or button with that text.
 func (b *browser) click(text string) {
 	b.t.Helper()
-	b.says(text)
+	b.awaitText(text)
 	b.do(chromedp.Click(chromedp.Search(`(//main//*[self::a or self::button][normalize-space()="` + text + `"])[1]`)))
 }
 
-// show sets the size of the page and its colours.
-func (b *browser) show(width int64, scheme string) {
+// setScreen sets the size of the page and its colours.
+func (b *browser) setScreen(width int64, scheme string) {
 	b.t.Helper()
 	b.do(chromedp.EmulateViewport(width, 640))
 	features := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}

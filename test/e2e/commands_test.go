@@ -27,8 +27,8 @@ func (l *lab) mustDo(exit int, args ...string) applied {
 	return a
 }
 
-// told is all that an apply told: notes, waits, failures and reasons of its steps.
-func (a applied) told() string {
+// allText is all that an apply told: notes, waits, failures and reasons of its steps.
+func (a applied) allText() string {
 	var b strings.Builder
 	for _, e := range a.events {
 		if e.Text != "" {
@@ -41,7 +41,7 @@ func (a applied) told() string {
 // mustTell wants an apply to have told each of the words.
 func (l *lab) mustTell(a applied, words ...string) {
 	l.t.Helper()
-	text := a.told()
+	text := a.allText()
 	for _, w := range words {
 		if !strings.Contains(text, w) {
 			l.t.Errorf("it does not say %q: %s\n%s", w, text, a)
@@ -74,7 +74,7 @@ func (l *lab) mustRefuse(spec, guest string, words ...string) {
 	before := len(l.calls())
 	l.mustTouchNothing(l.mustApply(spec, 3))
 	for _, c := range l.calls()[before:] {
-		if !c.byHand() && c.mutating() {
+		if !c.byHand() && c.isMutating() {
 			l.t.Errorf("a refused apply called %q on %s", c.Argv, c.Host)
 		}
 	}
@@ -119,8 +119,8 @@ func (l *lab) converge(spec string) applied {
 	return a
 }
 
-// settles runs one apply, after which the guests are healthy and nothing is left to do.
-func (l *lab) settles(spec string, guests ...string) applied {
+// mustSettleInOneApply runs one apply, after which the guests are healthy and nothing is left to do.
+func (l *lab) mustSettleInOneApply(spec string, guests ...string) applied {
 	l.t.Helper()
 	a := l.mustApply(spec, 0)
 	l.mustBeHealthy(guests...)

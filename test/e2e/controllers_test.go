@@ -13,7 +13,7 @@ import (
 )
 
 func TestControllersShareOneFleet(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{hosts: 2, controllers: 2, standalone: true, more: realNodeGrace})
 
 	l.stage("each controller serves the same cluster", eachControllerServes)
@@ -22,16 +22,16 @@ func TestControllersShareOneFleet(t *testing.T) {
 }
 
 func eachControllerServes(l *lab) {
-	l.startApply(l.through(2), l.spec, nil).wait().mustExit(l.t, 0)
+	l.startApply(l.configForController(2), l.spec, nil).wait().mustExit(l.t, 0)
 	for i := 1; i <= 2; i++ {
-		a := l.startApply(l.through(i), l.spec, nil).wait()
+		a := l.startApply(l.configForController(i), l.spec, nil).wait()
 		a.mustExit(l.t, 0)
 		l.mustTouchNothing(a)
 		expect.Equal(l.t, "unchanged guests", a.summary.Unchanged, 2)
 	}
 
 	l.fault("controller-kill", "controller-1")
-	l.mustBeHealthy(names(2)...)
+	l.mustBeHealthy(guestNames(2)...)
 	l.mustChangeNothing(l.spec)
 
 	l.fault("controller-start", "controller-1")
@@ -42,13 +42,13 @@ func eachControllerServes(l *lab) {
 func (l *lab) awaitIdleController(i int) {
 	l.t.Helper()
 	l.eventually("the controller responds", func() (bool, string) {
-		r := run(l.t, "hlctl", "--config", l.through(i), "plan", "-f", l.spec)
+		r := run(l.t, "hlctl", "--config", l.configForController(i), "plan", "-f", l.spec)
 		return r.exit == 0, r.String()
 	})
 }
 
-// through is a configuration of hlctl that knows one controller alone.
-func (l *lab) through(i int) string {
+// configForController is a configuration of hlctl that knows one controller alone.
+func (l *lab) configForController(i int) string {
 	l.t.Helper()
 	text := l.read("hlctl.yaml")
 	_, rest, ok := strings.Cut(text, "controllers: [")
@@ -66,7 +66,7 @@ func (l *lab) through(i int) string {
 
 func rotationNeedsAllControllers(l *lab) {
 	t := l.t
-	l.knowsEnrolment(pves(2)...)
+	l.knowsEnrolment(pveNames(2)...)
 	l.eventually("both controllers to be known", func() (bool, string) {
 		r := l.hlctl("trust")
 		return strings.Contains(r.stdout, "controller-2"), r.String()
@@ -86,7 +86,7 @@ func rotationNeedsAllControllers(l *lab) {
 	l.rotateCA().mustExit(t, 0)
 	for i := 1; i <= 2; i++ {
 		l.eventually("each controller reaches pve1", func() (bool, string) {
-			r := run(t, "hlctl", "--config", l.through(i), "hosts")
+			r := run(t, "hlctl", "--config", l.configForController(i), "hosts")
 			return r.exit == 0 && strings.Contains(r.stdout, "online"), r.String()
 		})
 	}
@@ -106,7 +106,7 @@ func controllerIsAddedWithItsHost(l *lab) {
 	l.awaitIdleController(1)
 	l.fault("agent-kill", "pve1")
 	h := newSSHHost(l, "spare", l.net+".220")
-	sum := h.packaged()
+	sum := h.buildPackage()
 	pki := func(name string) string { return l.path("pki", name) }
 	further := func() result {
 		return h.add("--checksum", sum, "--controller", "--root-cert", pki("ca.pem"), "--root-key", pki("ca.key"),

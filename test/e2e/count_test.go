@@ -36,7 +36,7 @@ const (
 )
 
 func TestCountShrinksGrowsAndLosesAHost(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2, standalone: true})
 	l.writeCount("worker: {count: 2, image: debian-13, "+countedDisk, "  media: {state: stopped, keep: 0}\n")
 	l.mustApply(l.spec, 0)
@@ -52,7 +52,7 @@ func countShrinks(l *lab) {
 	l.writeCount(renamedCount + "count: 1, " + countedDisk)
 	refused := l.mustSay(l.hlctl("apply", "-f", l.spec, "--yes"), 1, "count of node", "media", "--destroy worker-2")
 	_, command, _ := strings.Cut(refused.stderr, "\n")
-	l.pasted(command).mustExit(l.t, 0)
+	l.runPastedLine(command).mustExit(l.t, 0)
 
 	expect.DeepEqual(l.t, "nodes", slices.Sorted(maps.Keys(l.etcdIDs())), []string{"node-1", "server"})
 	l.confOf("media")
@@ -117,14 +117,14 @@ func (l *lab) enrolAgain(host string, created result) {
 	l.t.Helper()
 	token := decode[struct{ Token string }](l, 0, created).Token
 	l.fault("agent-kill", host)
-	l.mustSay(l.pasted("echo "+token+" | hl-agent enrol --token - --controller "+l.net+".201:8402 --config "+l.path("hosts", host, "agent/agent.yaml")), 0)
+	l.mustSay(l.runPastedLine("echo "+token+" | hl-agent enrol --token - --controller "+l.net+".201:8402 --config "+l.path("hosts", host, "agent/agent.yaml")), 0)
 	l.fault("agent-start", host)
 }
 
 // etcdIDs returns the id of each etcd member of the cluster. An agent has none.
 func (l *lab) etcdIDs() map[string]string {
 	ids := map[string]string{}
-	for _, m := range l.settledMembers() {
+	for _, m := range l.awaitHealthyNodes() {
 		ids[m.Guest] = m.ID
 	}
 	return ids

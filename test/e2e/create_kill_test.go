@@ -82,11 +82,11 @@ var stories = []story{
 // Each moment of a story interrupts the creation of one more guest. The same command finishes it, and leaves no second VM, no
 // orphaned volume and no second etcd member.
 func TestCreateSurvivesAKillAtEachStep(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	for _, victim := range sample(slices.Sorted(maps.Keys(victims)), 1) {
 		for _, s := range sample(stories, 1) {
 			t.Run(victim+" "+s.name, func(t *testing.T) {
-				begin(t)
+				runInParallel(t)
 				moments := sample(s.moments, 1)
 				s.options.hosts = len(moments)
 				l := newSteadyLab(t, s.options)
@@ -103,7 +103,7 @@ func TestCreateSurvivesAKillAtEachStep(t *testing.T) {
 						spec := l.firstGuests(i+1, len(servers))
 						l.killWhen(spec, m.name, func(e eventDoc) bool { return m.is(e, guest, host) }, l.aimAt(host, victim))
 						l.converge(spec)
-						l.mustBeHealthy(names(i + 1)...)
+						l.mustBeHealthy(guestNames(i + 1)...)
 						l.mustBeClean(servers...)
 						l.mustChangeNothing(spec)
 					})
@@ -116,7 +116,7 @@ func TestCreateSurvivesAKillAtEachStep(t *testing.T) {
 // firstGuests is a Spec of the first n guests, of which the first are servers.
 func (l *lab) firstGuests(n, servers int) string {
 	l.t.Helper()
-	return l.edited(l.spec, func(d doc) {
+	return l.writeEditedSpec(l.spec, func(d doc) {
 		all := at(d, "guests")
 		for i := range len(all) {
 			name := fmt.Sprintf("k3s-%d", i+1)
@@ -134,10 +134,10 @@ func (l *lab) firstGuests(n, servers int) string {
 
 // Killed at random moments, from fixed seeds.
 func TestCreateSurvivesRandomKills(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	for _, seed := range sample([]uint64{0, 1, 2}, 1) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
-			begin(t)
+			runInParallel(t)
 			random := rand.New(rand.NewPCG(seed, 2))
 			l := newSteadyLab(t, options{real: seed == 0})
 			kinds := []string{"controller", "agent", "driver", "hlctl"}
@@ -160,8 +160,8 @@ func TestCreateSurvivesRandomKills(t *testing.T) {
 			}
 
 			l.converge(l.spec)
-			l.mustBeHealthy(names(3)...)
-			l.mustBeClean(names(3)...)
+			l.mustBeHealthy(guestNames(3)...)
+			l.mustBeClean(guestNames(3)...)
 			l.mustChangeNothing(l.spec)
 			if t.Failed() {
 				t.Logf("killed %s", strings.Join(history, ", "))

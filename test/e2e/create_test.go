@@ -15,7 +15,7 @@ import (
 
 // The worker on pve2 meets one obstacle after another. The server on pve1 is created at once.
 func TestCreateWaitsForASuitableHost(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{}) // the third host keeps Proxmox's quorum
 	l.spec = l.firstGuests(2, 1)
 
@@ -60,7 +60,7 @@ func createChecksTheHost(l *lab) {
 	l.mustRefuse(l.spec, "k3s-2", "local-zfs", "0 B free")
 	l.fault("storage-full", "pve2/local-zfs", "off")
 
-	hooked := l.edited(l.spec, withGuestKeys("k3s-2", doc{"clone": "linked", "hookscript": "local:snippets/not-there.sh"}))
+	hooked := l.writeEditedSpec(l.spec, withGuestKeys("k3s-2", doc{"clone": "linked", "hookscript": "local:snippets/not-there.sh"}))
 	l.mustRefuse(hooked, "k3s-2", "not-there.sh")
 	expect.None(l.t, "volumes on pve2", l.volumes("pve2"))
 }
@@ -68,7 +68,7 @@ func createChecksTheHost(l *lab) {
 func createLeavesOtherVMsAlone(l *lab) {
 	for _, vm := range []conf{{vmid: "901", name: "k3s-2"}, {vmid: "202", name: "other"}} {
 		l.qm("pve2", "create", vm.vmid, "--name", vm.name, "--memory", "512", "--scsi0", "local-zfs:1")
-		before := l.keep(vm.vmid)
+		before := l.snapshotVMs(vm.vmid)
 
 		l.mustRefuse(l.spec, "k3s-2", "VM "+vm.vmid, "hlctl guests adopt")
 		l.mustBeAsBefore(before, "a refused apply", vm.vmid)
@@ -82,12 +82,12 @@ func createAssignsFreeVMIDs(l *lab) {
 	expect.NoError(l.t, "node.Refresh", node.Refresh(l.path("pmxcfs")))
 	l.qm("pve1", "create", "204", "--name", "mine", "--memory", "512", "--scsi0", "local:1")
 	l.qm("pve1", "start", "204")
-	before := l.keep("204")
+	before := l.snapshotVMs("204")
 
 	l.awaitSteps()
 	l.changeSpec(func(d doc) { at(d, "defaults")["clone"] = "full" }) // so that guestFiles finds the files
 	l.applyChanges(withGuestKeys("spare", doc{"host": "pve2", "networks": []string{"lan"}, "state": "stopped"}))
-	l.mustBeHealthy(names(2)...)
+	l.mustBeHealthy(guestNames(2)...)
 	l.mustBeClean("k3s-1")
 
 	expect.Equal(l.t, "VMID", l.confOf("spare").vmid, "205")

@@ -23,9 +23,9 @@ import (
 // each action works by clicking. With SCREENSHOTS=DIR, it leaves pictures there.
 func TestDashboardFollowsAndRepairsAFleet(t *testing.T) {
 	program := chromium(t)
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{})
-	l.spec = l.edited(l.spec, withoutScheduledSnapshots)
+	l.spec = l.writeEditedSpec(l.spec, withoutScheduledSnapshots)
 	b := l.browse(program)
 
 	b.stage("an apply is followed live", (*browser).followsApply)
@@ -39,41 +39,41 @@ func TestDashboardFollowsAndRepairsAFleet(t *testing.T) {
 
 func (b *browser) startsGuest() {
 	b.l.fault("guest-stop", "k3s-2")
-	b.says("k3s-2 is stopped")
-	b.says("2 of 3 servers healthy, 2 needed")
-	b.looksGood("problem", "/")
+	b.awaitText("k3s-2 is stopped")
+	b.awaitText("2 of 3 servers healthy, 2 needed")
+	b.mustBeAccessible("problem", "/")
 
 	b.click("Show plan")
-	b.says("To confirm, type k3s-2")
-	b.looksGood("problem-plan", "/plan?do=apply")
+	b.awaitText("To confirm, type k3s-2")
+	b.mustBeAccessible("problem-plan", "/plan?do=apply")
 	b.click("Start k3s-2 instead")
 	b.click("Start k3s-2")
-	b.says("Run 2 done")
+	b.awaitText("Run 2 done")
 	b.open("/")
-	b.says("Everything is healthy")
+	b.awaitText("Everything is healthy")
 }
 
 func (b *browser) recreatesGuest() {
 	before := b.l.portrait("k3s-3")
 	b.open("/guests/k3s-3")
 	b.click("Recreate it")
-	b.says("To confirm, type k3s-3")
+	b.awaitText("To confirm, type k3s-3")
 	b.do(chromedp.SendKeys(chromedp.ID("typed-0"), "k3s-3"))
 	b.click("Recreate k3s-3")
-	b.says("Run 3 done")
-	b.l.mustBeHealthy(names(3)...)
+	b.awaitText("Run 3 done")
+	b.l.mustBeHealthy(guestNames(3)...)
 	before.mustBeMadeAnew(b.l, "k3s-3", false)
 }
 
 func (b *browser) showsEachPage() {
 	b.l.qm("pve3", "create", "100", "--name", "photos", "--memory", "2048")
 	b.open("/hosts/pve3")
-	b.says("100 photos")
+	b.awaitText("100 photos")
 
 	b.open("/cluster")
 	b.click("Take a snapshot")
 	b.click("Take an etcd snapshot")
-	b.says("Run 4 done")
+	b.awaitText("Run 4 done")
 
 	pages := map[string]string{
 		"home": "/", "host": "/hosts/pve3", "guest": "/guests/k3s-3", "logs": "/guests/k3s-3/logs", "runs": "/runs", "run": "/runs/3",
@@ -81,7 +81,7 @@ func (b *browser) showsEachPage() {
 		"certificates": "/certificates", "audit": "/audit", "plan": "/plan?do=recreate&guest=k3s-1", "plan-drain": "/plan?do=drain&host=pve2",
 	}
 	for _, name := range slices.Sorted(maps.Keys(pages)) {
-		b.looksGood("healthy-"+name, pages[name])
+		b.mustBeAccessible("healthy-"+name, pages[name])
 	}
 
 	b.open("/")
@@ -98,44 +98,44 @@ func (b *browser) drainsHost() {
 	b.open("/hosts/pve2")
 	b.click("Drain it")
 	b.click("Drain pve2")
-	b.says("Run 5 done")
+	b.awaitText("Run 5 done")
 	b.open("/")
-	b.says("pve2 is drained")
-	b.looksGood("drained-home", "/")
+	b.awaitText("pve2 is drained")
+	b.mustBeAccessible("drained-home", "/")
 	b.click("Undrain it")
 	b.click("Undrain pve2")
-	b.says("Run 6 done")
+	b.awaitText("Run 6 done")
 }
 
 func (b *browser) undoesRecreation() {
 	b.open("/guests/k3s-3")
 	b.click("Undo")
 	b.click("Restore the previous system disk of k3s-3")
-	b.says("Run 7 done")
+	b.awaitText("Run 7 done")
 }
 
 func (b *browser) restoresSnapshot() {
 	b.open("/snapshots")
 	b.click("Restore it")
-	b.says("Phase 2 of 2")
-	b.looksGood("healthy-plan-restore", evaluate[string](b, "location.pathname + location.search"))
+	b.awaitText("Phase 2 of 2")
+	b.mustBeAccessible("healthy-plan-restore", evaluate[string](b, "location.pathname + location.search"))
 	b.do(chromedp.SendKeys(chromedp.ID("typed-0"), evaluate[string](b, `document.querySelector("label[for=typed-0] strong").textContent`)))
 	b.do(chromedp.Click(chromedp.Search(`//button[starts-with(., "Restore snapshot")]`)))
-	b.says("The next phase is run 9")
+	b.awaitText("The next phase is run 9")
 	b.click("run 9")
-	b.says("Run 9 done")
-	b.l.mustBeHealthy(names(3)...)
+	b.awaitText("Run 9 done")
+	b.l.mustBeHealthy(guestNames(3)...)
 }
 
 func TestDashboardShowsOutages(t *testing.T) {
 	program := chromium(t)
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{})
 	l.configure("controller", "controller-1", `web: {address: "`+l.net+`.1:8480"}`)
 	l.awaitOnline(l.hostNames()...)
-	l.mustApply(l.edited(l.spec, withoutScheduledSnapshots), 0)
+	l.mustApply(l.writeEditedSpec(l.spec, withoutScheduledSnapshots), 0)
 	b := l.browse(program)
-	b.says("Everything is healthy")
+	b.awaitText("Everything is healthy")
 
 	b.stage("the tab shows problems", (*browser).showsProblemsInTheTab)
 	b.stage("the connection is lost", (*browser).showsLostConnection)
@@ -150,14 +150,14 @@ func (b *browser) showsProblemsInTheTab() {
 	b.open("/audit")
 	b.l.fault("storage-full", "pve3/local-lvm")
 	b.tabShows("Storage local-lvm on pve3 is full", "icon-critical.svg")
-	b.looksGood("storage-full-home", "/")
-	b.looksGood("storage-full-host", "/hosts/pve3")
+	b.mustBeAccessible("storage-full-home", "/")
+	b.mustBeAccessible("storage-full-host", "/hosts/pve3")
 	b.l.fault("storage-full", "pve3/local-lvm", "off")
 	b.tabShows("Everything is healthy", "icon.svg")
 
 	b.l.fault("node-cordon", "k3s-2")
 	b.tabShows("Node k3s-2 is cordoned", "icon-warning.svg")
-	b.looksGood("warning-home", "/")
+	b.mustBeAccessible("warning-home", "/")
 	b.l.fault("node-cordon", "k3s-2", "off")
 	b.tabShows("Everything is healthy", "icon.svg")
 }
@@ -170,14 +170,14 @@ var livePages = []struct{ name, path string }{
 func (b *browser) showsLostConnection() {
 	for _, page := range sample(livePages, 2) {
 		b.open(page.path)
-		b.says("live")
+		b.awaitText("live")
 		// The script gives up on a server that hangs after some seconds. A device that wakes up finds its clock ahead.
 		b.signal(syscall.SIGSTOP)
 		if page.name != "home" {
 			evaluate[bool](b, `(() => { const now = Date.now; Date.now = () => now() + 3600e3; return true; })()`)
 		}
 		b.tabShows("No connection", "icon-old.svg")
-		b.looksOld("no-connection-" + page.name)
+		b.mustLookStale("no-connection-" + page.name)
 		b.signal(syscall.SIGCONT)
 		b.tabShows("Everything is healthy", "icon.svg")
 	}
@@ -187,11 +187,11 @@ func (b *browser) showsDeadController() {
 	b.open("/")
 	b.l.fault("controller-kill", "controller-1")
 	b.tabShows("The controller does not respond", "icon-old.svg")
-	b.looksOld("dead-controller-home-open")
+	b.mustLookStale("dead-controller-home-open")
 	for _, page := range sample(livePages, 2) {
 		b.open(page.path)
-		b.says("Last response:")
-		b.looksOld("dead-controller-" + page.name)
+		b.awaitText("Last response:")
+		b.mustLookStale("dead-controller-" + page.name)
 	}
 
 	b.open("/")
@@ -204,15 +204,15 @@ func (b *browser) showsLostQuorum() {
 	b.l.fault("guest-crash", "k3s-1")
 	b.l.fault("guest-crash", "k3s-2")
 	b.tabShows("Kubernetes is down", "icon-critical.svg")
-	b.says("k3s-3 cannot be checked")
-	b.looksGood("no-quorum-home", "/")
+	b.awaitText("k3s-3 cannot be checked")
+	b.mustBeAccessible("no-quorum-home", "/")
 	b.awaitScript(`document.querySelectorAll(".state.warn").length + " amber states"`, "^0 ")
-	b.looksGood("no-quorum-cluster", "/cluster")
-	b.looksGood("no-quorum-guest", "/guests/k3s-1")
+	b.mustBeAccessible("no-quorum-cluster", "/cluster")
+	b.mustBeAccessible("no-quorum-guest", "/guests/k3s-1")
 
 	b.click("Start them")
 	b.click("Start k3s-1 and k3s-2")
-	b.says("Run 2 done")
+	b.awaitText("Run 2 done")
 	b.tabShows("Everything is healthy", "icon.svg")
 }
 
@@ -220,21 +220,21 @@ func (b *browser) showsDeadHost() {
 	b.l.fault("host-off", "pve3")
 	b.tabShows("pve3 is unreachable", "icon-critical.svg")
 	b.open("/")
-	b.says("2 of 3 servers healthy")
-	b.looksGood("dead-host-home", "/")
-	b.looksGood("dead-host-host", "/hosts/pve3")
+	b.awaitText("2 of 3 servers healthy")
+	b.mustBeAccessible("dead-host-home", "/")
+	b.mustBeAccessible("dead-host-host", "/hosts/pve3")
 }
 
 // The portal's pages die with their controller, so only the browser's script can say so.
 func (b *browser) showsDeadPortal() {
 	b.do(chromedp.Navigate(regexp.MustCompile(`https://\S+`).FindString(b.l.hlctl("dashboard", "--invite", "viewer", "--name", "wall").stdout)))
 	b.click("Open the dashboard")
-	b.says("viewer@web-wall")
-	b.says("live")
+	b.awaitText("viewer@web-wall")
+	b.awaitText("live")
 
 	b.l.fault("controller-kill", "controller-1")
-	b.says("No connection to the dashboard")
-	b.looksOld("dead-portal-home")
+	b.awaitText("No connection to the dashboard")
+	b.mustLookStale("dead-portal-home")
 	b.l.fault("controller-start", "controller-1")
 	b.tabShows("Everything is healthy", "icon.svg")
 
@@ -245,7 +245,7 @@ func (b *browser) showsDeadPortal() {
 	if got := b.l.hlctl("dashboard", "revoke", id[1]).exit; got != 0 {
 		b.t.Fatalf("exit code of the revocation = %v, want 0", got)
 	}
-	b.says("No access")
+	b.awaitText("No access")
 }
 
 func (b *browser) signal(s syscall.Signal) {
@@ -278,8 +278,8 @@ const clippedElements = `[...document.querySelectorAll("body *")].filter(e => {
 
 var reassuring = regexp.MustCompile(`\b(live|healthy|online)\b`)
 
-// looksOld checks that the open page has nothing green, and none of the words that say all is well.
-func (b *browser) looksOld(name string) {
+// mustLookStale checks that the open page has nothing green, and none of the words that say all is well.
+func (b *browser) mustLookStale(name string) {
 	b.t.Helper()
 	b.onEachScreen(name, func(page string, _ int64) {
 		if found := evaluate[[]string](b, greenElements); len(found) > 0 {
@@ -293,8 +293,8 @@ func (b *browser) looksOld(name string) {
 
 // followsApply applies the Spec while the home page is open, whose progress bar must advance.
 func (b *browser) followsApply() {
-	b.says("No Spec has been applied yet")
-	b.says("live")
+	b.awaitText("No Spec has been applied yet")
+	b.awaitText("live")
 	evaluate[bool](b, `(() => {
 		window.seen = [];
 		new MutationObserver(() => {
@@ -307,7 +307,7 @@ func (b *browser) followsApply() {
 	b.l.mustApply(b.l.spec, 0)
 	b.awaitScript(`"progress: " + seen.join()`, `\d,\d`)
 	b.open("/")
-	b.says("Everything is healthy")
+	b.awaitText("Everything is healthy")
 }
 
 type screen struct {
@@ -328,7 +328,7 @@ func screens() []screen {
 func (b *browser) onEachScreen(name string, check func(page string, width int64)) {
 	b.t.Helper()
 	for _, s := range screens() {
-		b.show(s.width, s.scheme)
+		b.setScreen(s.width, s.scheme)
 		page := fmt.Sprintf("%s-%d-%s", name, s.width, s.scheme)
 		if found := evaluate[[]string](b, clippedElements); len(found) > 0 {
 			b.t.Errorf("%s cuts off %q", page, found)
@@ -350,8 +350,8 @@ func (b *browser) onEachScreen(name string, check func(page string, width int64)
 	}
 }
 
-// looksGood opens a page on each screen. axe-core must find nothing serious.
-func (b *browser) looksGood(name, path string) {
+// mustBeAccessible opens a page on each screen. axe-core must find nothing serious.
+func (b *browser) mustBeAccessible(name, path string) {
 	b.t.Helper()
 	axe, err := os.ReadFile(filepath.Join(bin, "axe.min.js"))
 	if err != nil {
@@ -359,7 +359,7 @@ func (b *browser) looksGood(name, path string) {
 	}
 
 	b.open(path)
-	b.says("live")
+	b.awaitText("live")
 	evaluate[chromedp.Void](b, string(axe))
 
 	// A tablet has the elements of the other two. In CI, the pages take turns between those.

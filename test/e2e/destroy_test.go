@@ -13,20 +13,20 @@ import (
 )
 
 func TestDestroyKeepsDataDisksAndOtherVMs(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
 	l.applyChanges(withDataDisks("k3s-2"))
 	l.writeData("k3s-2")
 	l.qm("pve2", "create", "900", "--name", "stranger", "--memory", "512", "--scsi0", "local-zfs:1")
-	stranger := l.keep("900")
+	stranger := l.snapshotVMs("900")
 
 	l.stage("all guests are destroyed", func(l *lab) {
 		l.mustResume("stop destroy", "destroy", "--destroy", "homelab")
-		expect.Equal(l.t, "a guest has a VM", slices.ContainsFunc(names(2), l.hasVMNamed), false)
+		expect.Equal(l.t, "a guest has a VM", slices.ContainsFunc(guestNames(2), l.hasVMNamed), false)
 	})
 	l.stage("orphans deletes no data", orphansKeepsData)
 	l.stage("the guests are created again", func(l *lab) {
-		l.settles(l.spec, names(2)...)
+		l.mustSettleInOneApply(l.spec, guestNames(2)...)
 		l.mustHaveData("k3s-2")
 		l.mustHaveNoPlaceholder()
 	})
@@ -66,7 +66,7 @@ func orphansKeepsData(l *lab) {
 	expect.DeepEqual(l.t, "ours", o.Orphans[0].Ours, new(bool))
 
 	placeholder := l.confOf("hl-holder-k3s-2").vmid
-	before := l.keep(placeholder, "777")
+	before := l.snapshotVMs(placeholder, "777")
 	l.mustDo(0, "orphans", "--delete")
 	l.mustBeAsBefore(before, "orphans --delete", placeholder, "777")
 	l.remove(filepath.Dir(stray))
@@ -75,12 +75,12 @@ func orphansKeepsData(l *lab) {
 func newClusterKeepsTheOldData(l *lab) {
 	l.inGuest("k3s-1", "systemctl stop k3s")
 	dualStack := doc{"cluster-cidr": "10.42.0.0/16,fd00:42::/56", "service-cidr": "10.43.0.0/16,fd00:43::/112"}
-	a := l.byName("apply", "-f", l.edited(l.spec, withK3sKeys(doc{"config": dualStack})), "--new-cluster", "--confirm", "homelab")
+	a := l.byName("apply", "-f", l.writeEditedSpec(l.spec, withK3sKeys(doc{"config": dualStack})), "--new-cluster", "--confirm", "homelab")
 	l.mustTell(a, "no IPv6 address")
 	expect.Absent(l.t, fmt.Sprint(a.steps()), "clean/")
 
 	l.mustResume("clean init join", "apply", "-f", l.spec, "--new-cluster", "--destroy", "homelab")
-	l.mustBeHealthy(names(2)...)
+	l.mustBeHealthy(guestNames(2)...)
 	l.mustHaveData("k3s-2")
 	l.inGuest("k3s-1", "test -d /var/lib/rancher/hl-old-server/db")
 }

@@ -11,7 +11,7 @@ import (
 )
 
 func TestDrainKeepsApplicationsUp(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
 	l.mustApply(l.spec, 0)
 
@@ -96,7 +96,7 @@ func (l *lab) fewestReady() string {
 }
 
 func TestDrainRespectsBudgets(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
 	l.applyChanges(withTimeout("drain", "1s"))
 
@@ -138,7 +138,7 @@ func drainIsRefusedByABudget(l *lab) {
 	l.mustChangeNothing(l.spec)
 
 	l.output("k3s-1", "k3s kubectl cordon k3s-2")
-	l.mustTell(l.mustApply(l.edited(l.spec, func(d doc) { at(d, "guests", "k3s-2")["memory"] = "5GiB" }), 0), "timeouts.drain", "the node stays cordoned")
+	l.mustTell(l.mustApply(l.writeEditedSpec(l.spec, func(d doc) { at(d, "guests", "k3s-2")["memory"] = "5GiB" }), 0), "timeouts.drain", "the node stays cordoned")
 	if !cordoned() {
 		l.t.Error("a restart has lifted the cordon of a person")
 	}

@@ -13,7 +13,7 @@ func dryRunsChangeNothing(l *lab) {
 	t := l.t
 	l.mustDo(0, "k3s", "snapshot", "--name", "before")
 	l.publishUpdates("plain,kernel", "pve1", "k3s-2")
-	larger := l.edited(l.spec, func(d doc) { at(d, "defaults")["memory"] = "5GiB" })
+	larger := l.writeEditedSpec(l.spec, func(d doc) { at(d, "defaults")["memory"] = "5GiB" })
 
 	stored := func() (all []string) {
 		for _, line := range []string{"runs -o json", "spec", "k3s snapshot ls -o json"} {
@@ -52,7 +52,7 @@ func dryRunsChangeNothing(l *lab) {
 		t.Errorf("stored state (-before +after):\n%s", diff)
 	}
 	for _, c := range l.calls()[calls:] {
-		if c.mutating() {
+		if c.isMutating() {
 			t.Errorf("%s ran %q, want no change", c.Host, c.Argv)
 		}
 	}

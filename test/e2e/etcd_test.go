@@ -13,15 +13,15 @@ import (
 
 // A defragmentation frees an etcd that is full of history. One that is full of data needs a larger quota.
 func TestEtcdThatIsFullTakesWritesAgain(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 3})
 
 	withQuota := func(bytes string) string {
-		return l.edited(l.spec, func(d doc) { at(d, "k3s", "config")["etcd-arg"] = []string{"quota-backend-bytes=" + bytes} })
+		return l.writeEditedSpec(l.spec, func(d doc) { at(d, "k3s", "config")["etcd-arg"] = []string{"quota-backend-bytes=" + bytes} })
 	}
 	mustTakeWrites := func(label string) {
 		t.Helper()
-		l.mustBeHealthy(names(3)...)
+		l.mustBeHealthy(guestNames(3)...)
 		l.inGuest("k3s-2", "k3s kubectl label node k3s-1 "+label+"=yes")
 	}
 
@@ -33,10 +33,10 @@ func TestEtcdThatIsFullTakesWritesAgain(t *testing.T) {
 	if got := a.steps(); len(got) > 0 {
 		t.Errorf("steps = %v, want none\n%v", got, a)
 	}
-	if got := strings.Count(a.told(), "hlctl k3s defrag"); got != 1 {
+	if got := strings.Count(a.allText(), "hlctl k3s defrag"); got != 1 {
 		t.Errorf("mentions of the defrag command = %v, want 1\n%v", got, a)
 	}
-	expect.Absent(t, a.told(), "quorum")
+	expect.Absent(t, a.allText(), "quorum")
 	l.mustDo(0, "k3s", "defrag")
 	mustTakeWrites("defragmented")
 
@@ -44,8 +44,8 @@ func TestEtcdThatIsFullTakesWritesAgain(t *testing.T) {
 	l.mustDo(0, "guests", "stop", "k3s-3")
 	l.mustDo(0, "guests", "start", "k3s-3")
 	// While etcd is full, a start waits only for the boot.
-	l.settledMembers()
-	if a := l.byName("k3s", "defrag"); !strings.Contains(a.told(), "quota-backend-bytes=8388608 into k3s.config.etcd-arg") {
+	l.awaitHealthyNodes()
+	if a := l.byName("k3s", "defrag"); !strings.Contains(a.allText(), "quota-backend-bytes=8388608 into k3s.config.etcd-arg") {
 		t.Errorf("defrag should say how to raise the quota:\n%s", a)
 	}
 
@@ -58,9 +58,9 @@ func TestEtcdThatIsFullTakesWritesAgain(t *testing.T) {
 
 // The host's clock skips the minutes between the readings.
 func TestEtcdOnASlowDiskIsAProblem(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 1})
-	spec := l.hasty(l.spec)
+	spec := l.withShortTimeouts(l.spec)
 	l.mustApply(spec, 0)
 
 	awaitFsync := func(skew string, least, most float64) {
@@ -77,7 +77,7 @@ func TestEtcdOnASlowDiskIsAProblem(t *testing.T) {
 	}
 	mustBeSlow := func(want bool) {
 		t.Helper()
-		roots := l.roots()
+		roots := l.rootProblems()
 		if slices.ContainsFunc(roots, func(p problemDoc) bool { return p.ID == "etcd-slow:k3s-1" }) != want {
 			t.Fatalf("slow should be %t: %+v", want, roots)
 		}

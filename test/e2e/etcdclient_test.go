@@ -54,8 +54,8 @@ func (l *lab) etcdWith(file func(name string) []byte) *etcd {
 	return &etcd{l, &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}}
 }
 
-// through is a client that asks only the server guest k3s-n.
-func (e *etcd) through(n int) *clientv3.Client {
+// clientFor is a client that asks only the server guest k3s-n.
+func (e *etcd) clientFor(n int) *clientv3.Client {
 	e.l.t.Helper()
 	// After a long outage, gRPC would wait up to two minutes before it connects again.
 	reconnect := grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: 5 * time.Second}
@@ -197,8 +197,8 @@ func countVoters(ctx context.Context, members []*clientv3.Client) (answered, vot
 	return answered, voters
 }
 
-// mustHaveKept wants the members that were watched to have kept their quorum.
-func (l *lab) mustHaveKept(w watched) {
+// mustHaveKeptQuorum wants the members that were watched to have kept their quorum.
+func (l *lab) mustHaveKeptQuorum(w watched) {
 	l.t.Helper()
 	if w.few != "" {
 		l.t.Errorf("%s, want a quorum throughout", w.few)
@@ -214,12 +214,12 @@ func (l *lab) watchQuorumOf(numbers ...int) (check func()) {
 	cluster := l.openEtcd("k3s-1")
 	var clients []*clientv3.Client
 	for _, n := range numbers {
-		clients = append(clients, cluster.through(n))
+		clients = append(clients, cluster.clientFor(n))
 	}
 
 	stop := sync.OnceValue(watchQuorum(clients...))
 	l.t.Cleanup(func() { stop() })
-	return func() { l.mustHaveKept(stop()) }
+	return func() { l.mustHaveKeptQuorum(stop()) }
 }
 
 // tellEtcd writes a value into the cluster's etcd.
@@ -227,7 +227,7 @@ func (l *lab) tellEtcd(key, value string) {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
 	defer cancel()
-	if _, err := l.openEtcd("k3s-1").through(1).Put(ctx, "/test/"+key, value); err != nil {
+	if _, err := l.openEtcd("k3s-1").clientFor(1).Put(ctx, "/test/"+key, value); err != nil {
 		l.t.Fatal(err)
 	}
 }
@@ -236,7 +236,7 @@ func (l *lab) mustHaveBeenTold(key, want string) {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
 	defer cancel()
-	r, err := l.openEtcd("k3s-1").through(1).Get(ctx, "/test/"+key)
+	r, err := l.openEtcd("k3s-1").clientFor(1).Get(ctx, "/test/"+key)
 	if err != nil {
 		l.t.Fatalf("Get: %v\n%v", err, key)
 	}

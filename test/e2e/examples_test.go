@@ -15,7 +15,7 @@ import (
 
 // Each example becomes a healthy cluster, with nothing changed but its addresses.
 func TestExamplesBecomeClusters(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	const manifests = "sudo sh -c 'cat /var/lib/rancher/k3s/server/manifests/*.yaml'"
 	examples := map[string]struct {
 		hosts int

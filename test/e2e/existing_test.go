@@ -15,7 +15,7 @@ import (
 // A cluster that was made elsewhere gets the guests of a Spec. Until its server lets the agent in, the plan
 // says which key it needs, and while it uses SQLite, how to convert that. Its own server goes on, and is called no leftover.
 func TestExistingClusterGetsNewNodes(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	old := newSteadyLab(t, options{hosts: 1})
 	l := newSteadyLab(t, options{hosts: 1})
 	for _, one := range []*lab{old, l} { // their guests reach each other
@@ -38,14 +38,14 @@ func TestExistingClusterGetsNewNodes(t *testing.T) {
 
 	inOld("systemctl stop k3s && rm -r /var/lib/rancher/k3s/server/db && sed -i /cluster-init/d /etc/rancher/k3s/config.yaml && systemctl start k3s")
 	hostKey := old.hlctl("exec", "k3s-1", "--", "cat", "/etc/ssh/ssh_host_ed25519_key.pub").stdout
-	spec := l.edited(l.spec, func(d doc) {
+	spec := l.writeEditedSpec(l.spec, func(d doc) {
 		at(d, "k3s")["existing"] = doc{"server": "ubuntu@" + old.net + ".101:2222", "hostKey": strings.Join(strings.Fields(hostKey)[:2], " ")}
 		guests := at(d, "guests")
 		guests["new-1"] = guests["k3s-1"]
 		delete(guests, "k3s-1")
 	})
 
-	open := l.edited(spec, func(d doc) { delete(at(d, "k3s"), "version") })
+	open := l.writeEditedSpec(spec, func(d doc) { delete(at(d, "k3s"), "version") })
 	var key string
 	for _, file := range []string{spec, open} {
 		r := l.hlctl("plan", "-f", file)

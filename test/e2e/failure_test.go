@@ -18,7 +18,7 @@ import (
 func (l *lab) explainFailure() {
 	for _, command := range []string{"status", "runs show"} {
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-		argv := slices.Concat(l.network(), []string{filepath.Join(bin, "hlctl"), "--config", l.config}, strings.Fields(command))
+		argv := slices.Concat(l.networkPrefix(), []string{filepath.Join(bin, "hlctl"), "--config", l.config}, strings.Fields(command))
 		out, _ := exec.CommandContext(ctx, argv[0], argv[1:]...).CombinedOutput() // the output has any error
 		cancel()
 		l.t.Logf("hlctl %s:%s", command, lastLines(strings.Split(string(out), "\n"), 40))

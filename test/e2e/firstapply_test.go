@@ -24,9 +24,9 @@ import (
 // The main job as the README tells it, with five hosts, and what
 // people ask of the cluster then.
 func TestFirstApplyCreatesAUsableCluster(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{hosts: 5})
-	l.spec = l.edited(l.spec, withoutScheduledSnapshots)
+	l.spec = l.writeEditedSpec(l.spec, withoutScheduledSnapshots)
 	apiPortIsWatched(l)
 
 	before := len(l.calls())
@@ -45,7 +45,7 @@ func TestFirstApplyCreatesAUsableCluster(t *testing.T) {
 	if a.summary.Failed+a.summary.Skipped+a.summary.Refused != 0 {
 		t.Errorf("not everything was done\n%s", a)
 	}
-	l.mustBeHealthy(names(5)...)
+	l.mustBeHealthy(guestNames(5)...)
 	l.mustBeClean("k3s-1", "k3s-2", "k3s-3")
 
 	l.stage("the second apply calls nothing", func(l *lab) {
@@ -57,7 +57,7 @@ func TestFirstApplyCreatesAUsableCluster(t *testing.T) {
 	l.stage("mutatingCalls is what calls.jsonl holds", func(l *lab) { mutatingCallsAgree(l, a) })
 	l.stage("the join token is in no log, argument, environment or file", func(l *lab) { tokenIsNowhere(l, lines, a) })
 	l.stage("one create makes a guest", oneCreateEach)
-	l.stage("the members are known", membersAreKnown)
+	l.stage("the members are known", nodesAreKnown)
 	l.stage("exec keeps arguments and exit codes", execIsFaithful)
 	l.stage("logs of guests and of k3s", logsAreShown)
 	l.stage("kubeconfig is for the outside", kubeconfigWorks)
@@ -92,7 +92,7 @@ func mutatingCallsAgree(l *lab, a applied) {
 
 	logged := map[string]int{}
 	for _, c := range l.calls() {
-		if c.mutating() && !c.byHand() {
+		if c.isMutating() && !c.byHand() {
 			logged[filepath.Base(c.Argv[0])]++
 		}
 	}
@@ -125,7 +125,7 @@ func mutatingCallsAgree(l *lab, a applied) {
 func oneCreateEach(l *lab) {
 	verbs := map[string][]string{}
 	for _, c := range l.calls() {
-		if !c.byHand() && c.mutating() {
+		if !c.byHand() && c.isMutating() {
 			verbs[c.Host] = append(verbs[c.Host], c.Argv[1])
 			for _, v := range c.Environment {
 				if name, _, _ := strings.Cut(v, "="); !slices.Contains([]string{"PATH", "LANG", "HOME", "TERM"}, name) {
@@ -142,7 +142,7 @@ func oneCreateEach(l *lab) {
 	}
 }
 
-func membersAreKnown(l *lab) {
+func nodesAreKnown(l *lab) {
 	var servers, agents []string
 	for _, m := range l.members() {
 		switch {
@@ -157,7 +157,7 @@ func membersAreKnown(l *lab) {
 
 	slices.Sort(servers)
 	slices.Sort(agents)
-	if want := names(3); !slices.Equal(servers, want) {
+	if want := guestNames(3); !slices.Equal(servers, want) {
 		l.t.Errorf("servers = %v, want %v", servers, want)
 	}
 	if want := []string{"k3s-4", "k3s-5"}; !slices.Equal(agents, want) {
@@ -169,7 +169,7 @@ func membersAreKnown(l *lab) {
 	r.wantStdout(l.t, "3 servers (1 can fail)")
 
 	nodes := l.hlctl("exec", "k3s-1", "--", "sudo", "k3s", "kubectl", "get", "nodes", "-o", "name")
-	for _, name := range names(5) {
+	for _, name := range guestNames(5) {
 		if !strings.Contains(nodes.stdout, "node/"+name+"\n") {
 			l.t.Errorf("kubectl in k3s-1 does not show %s\n%s", name, nodes)
 		}
@@ -207,7 +207,7 @@ func execIsFaithful(l *lab) {
 
 func logsAreShown(l *lab) {
 	r := l.hlctl("k3s", "logs", "-n", "1")
-	for _, name := range names(5) {
+	for _, name := range guestNames(5) {
 		r.wantExit(l.t, 0)
 		expect.Contains(l.t, "\n"+r.stdout, "\n"+name+"  ")
 	}
@@ -353,7 +353,7 @@ func stoppedWorkerIsRecreated(l *lab) {
 		}
 	}
 
-	l.mustBeHealthy(names(5)...)
+	l.mustBeHealthy(guestNames(5)...)
 	before.mustBeMadeAnew(l, "k3s-5", false)
 	l.mustChangeNothing(l.spec)
 }
@@ -390,7 +390,7 @@ func addedHostGetsItsGuest(l *lab) {
 		}
 	}
 
-	l.mustBeHealthy(names(6)...)
-	l.mustBeClean(names(3)...)
+	l.mustBeHealthy(guestNames(6)...)
+	l.mustBeClean(guestNames(3)...)
 	l.mustChangeNothing(l.path("homelab-6.yaml"))
 }

@@ -7,11 +7,11 @@ import "testing"
 // The lab's image has a group admin, its router announces a link-local DNS server, and its DHCP server looks reservations
 // up by client id.
 func TestFirstBootUsesTheReservedAddressAndDNS(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{hosts: 1})
 	const mac = "bc:24:11:00:00:07"
 	mustWrite(t, l.path("dhcp.json"), `{"`+mac+`": "`+l.net+`.77"}`)
-	spec := l.edited(l.hasty(l.spec), func(d doc) {
+	spec := l.writeEditedSpec(l.withShortTimeouts(l.spec), func(d doc) {
 		at(d, "networks", "lan")["dns"] = []string{"192.0.2.53"}
 		at(d, "guests", "k3s-1")["user"] = "admin"
 		at(d, "guests", "k3s-1")["networks"] = []doc{{"network": "lan", "mac": mac}}
@@ -26,6 +26,6 @@ func TestFirstBootUsesTheReservedAddressAndDNS(t *testing.T) {
 	podsUse("192.0.2.53")
 
 	l.inGuest("k3s-1", "sed -i 's/53$/54/' /etc/resolv.conf") // as a real systemd-resolved would
-	l.mustApply(l.edited(spec, func(d doc) { at(d, "networks", "lan")["dns"] = []string{"192.0.2.54"} }), 0)
+	l.mustApply(l.writeEditedSpec(spec, func(d doc) { at(d, "networks", "lan")["dns"] = []string{"192.0.2.54"} }), 0)
 	podsUse("192.0.2.54")
 }

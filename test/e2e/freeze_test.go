@@ -69,7 +69,7 @@ func (f freezer) freeze(machine string) {
 }
 
 func TestFreezeOfTenSecondsChangesNoOutcome(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	labs := map[string]func(*testing.T, *rand.Rand){"servers": freezeDuringMaintenance, "takeover": freezeDuringATakeover}
 	for _, name := range sample([]string{"servers", "takeover"}, 1) {
@@ -81,7 +81,7 @@ func TestFreezeOfTenSecondsChangesNoOutcome(t *testing.T) {
 func freezeDuringMaintenance(t *testing.T, random *rand.Rand) {
 	l := newLab(t, options{hosts: 3})
 	l.patience = 8 * time.Minute
-	l.mustApply(l.edited(l.spec, func(d doc) { at(d, "defaults")["timeouts"] = doc{"soak": "1s"} }), 0)
+	l.mustApply(l.writeEditedSpec(l.spec, func(d doc) { at(d, "defaults")["timeouts"] = doc{"soak": "1s"} }), 0)
 	f := freezer{l, random, []string{"k3s-1", "k3s-3"}, []string{"pve1", "pve2", "pve3"}}
 
 	f.mustSurvive(4, "k3s", "rejoin", "k3s-2")

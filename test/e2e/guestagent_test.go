@@ -13,7 +13,7 @@ import (
 )
 
 func TestGuestAgentRunsCommandsWithoutSSH(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 1, more: []string{"--agent-output", "1048576"}})
 	l.applyChanges(withoutCluster)
 

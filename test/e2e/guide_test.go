@@ -78,7 +78,7 @@ type guideReader struct {
 func TestGuideWorksFromFirstPageToLast(t *testing.T) {
 	needsProgram(t, "kubectl")
 
-	begin(t)
+	runInParallel(t)
 	g := newGuideReader(newLab(t, options{hosts: 1, unprepared: true, more: []string{"--layout", "lvm"}}))
 	g.followParts(guideParts(t), g.scenes())
 	if left, _ := filepath.Glob(g.l.path("pmxcfs/nodes/*/qemu-server/*.conf")); len(left) != 1 || filepath.Base(left[0]) != "117.conf" {
@@ -164,7 +164,7 @@ func (g *guideReader) save(block string) {
 			t.Fatalf("%v in:\n%s", err, block)
 		}
 		edit := map[string]func(into, change doc){"add or change": merge, "remove": removeKeys}[how]
-		text = g.l.read(filepath.Base(g.l.edited(file, func(d doc) { edit(d, change) })))
+		text = g.l.read(filepath.Base(g.l.writeEditedSpec(file, func(d doc) { edit(d, change) })))
 	}
 
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {

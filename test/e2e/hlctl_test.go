@@ -57,7 +57,7 @@ type (
 		VMID   *int   `json:"vmid"`
 	}
 	noteDoc struct {
-		WaysOut []wayDoc `json:"waysOut"`
+		WaysOut []fixDoc `json:"waysOut"`
 		Kind    string   `json:"kind"`
 		Guest   string   `json:"guest"`
 		Host    string   `json:"host"`
@@ -230,7 +230,7 @@ func (l *lab) startRun(config string, on func(eventDoc), args ...string) *applyi
 	l.t.Helper()
 	a := &applying{l: l, began: time.Now(), done: make(chan struct{})}
 	a.ctx, a.cancel = context.WithTimeout(context.Background(), max(commandLimit, l.patience))
-	argv := append(append(l.network(), filepath.Join(bin, "hlctl"), "--config", config), args...)
+	argv := append(append(l.networkPrefix(), filepath.Join(bin, "hlctl"), "--config", config), args...)
 	a.cmd = inOwnSession(exec.CommandContext(a.ctx, argv[0], append(argv[1:], "--yes", "-o", "json")...))
 	a.cmd.Stderr = &a.stderr
 
@@ -389,8 +389,8 @@ func (l *lab) awaitState(host, state string) hostDoc {
 	return h
 }
 
-// names are k3s-1..n.
-func names(n int) []string {
+// guestNames are k3s-1..n.
+func guestNames(n int) []string {
 	list := make([]string, n)
 	for i := range list {
 		list[i] = fmt.Sprintf("k3s-%d", i+1)

@@ -17,8 +17,8 @@ import (
 // added is what hlctl hosts add -o json prints.
 type added []struct{ Name, Result, Error string }
 
-// pack returns the flags with which hlctl hosts finds and trusts the package of a version.
-func (s *site) pack(version string) []string {
+// packageFlags returns the flags with which hlctl hosts finds and trusts the package of a version.
+func (s *site) packageFlags(version string) []string {
 	s.t.Helper()
 	p := packageOf(s.t, version)
 	return []string{"--from", filepath.Dir(p.file), "--checksum", p.sha256}
@@ -45,7 +45,7 @@ func (s *site) add(m *machine, flags ...string) added {
 // Three empty hosts, one file and one command each: agents and a controller under systemd,
 // then a cluster of three servers, while daemons are killed and a host reboots.
 func TestHostsAreAddedAndRecovered(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	s := newSite(t, 3)
 
 	s.stage("empty hosts are added", (*site).addsHosts)
@@ -61,7 +61,7 @@ func (s *site) stage(name string, test func(*site)) {
 
 func (s *site) addsHosts() {
 	t := s.t
-	pack := s.pack("1.0")
+	pack := s.packageFlags("1.0")
 	first := s.machines[0]
 	s.mustHlctl("init", "homelab", "--controller", "c1@"+first.address, "--out", s.path("home", "homelab.yaml"))
 
@@ -79,7 +79,7 @@ func (s *site) addsHosts() {
 		t.Errorf("exit code = 0, want a refusal of the unknown host key\n%s", r)
 	}
 	r.wantStderr(t, "--host-key SHA256:")
-	if out := first.beside("dpkg-query -W homelab"); !strings.Contains(out, "no packages found") {
+	if out := first.runOnFiles("dpkg-query -W homelab"); !strings.Contains(out, "no packages found") {
 		t.Errorf("something was installed: %s", out)
 	}
 
@@ -101,7 +101,7 @@ func (s *site) addsHosts() {
 		if docs := s.add(m, pack...); docs[0].Result != "unchanged" {
 			t.Errorf("again, it changes something: %+v", docs)
 		}
-		if keys := m.root("cat /root/.ssh/authorized_keys"); strings.Count(keys, "\n") != 0 {
+		if keys := m.mustRunAsRoot("cat /root/.ssh/authorized_keys"); strings.Count(keys, "\n") != 0 {
 			t.Errorf("%s has more keys than before:\n%s", m.name, keys)
 		}
 	}
@@ -117,9 +117,9 @@ func (s *site) createsCluster() {
 		"join/pve2/k3s-2":   {"the controller is killed", func() (string, bool) { return first.try("systemctl kill -s KILL hl-controller") }},
 	})
 
-	s.mustBeHealthy(names(3)...)
+	s.mustBeHealthy(guestNames(3)...)
 	s.mustChangeNothing(s.spec)
-	if boots := s.machines[2].root("journalctl --list-boots --no-pager | grep -cE '^ *-?[0-9]'"); boots != "2" {
+	if boots := s.machines[2].mustRunAsRoot("journalctl --list-boots --no-pager | grep -cE '^ *-?[0-9]'"); boots != "2" {
 		t.Errorf("pve3 booted %s times", boots)
 	}
 	if servers := s.members(); len(servers) != 3 {
@@ -135,36 +135,36 @@ func (s *site) survivesPowerCut() {
 	m.powerOn()
 	m.awaitUp()
 	m.awaitOnline()
-	s.mustBeHealthy(names(3)...)
+	s.mustBeHealthy(guestNames(3)...)
 	s.mustChangeNothing(s.spec)
 }
 
 // recovers purges the package on two hosts, and later damages the controller's store.
 func (s *site) recovers() {
 	t := s.t
-	pack := s.pack("1.0")
+	pack := s.packageFlags("1.0")
 	first := s.machines[0]
 	s.mustHlctl("backup", "create")
 	recoverFirst := []string{"recover", "root@" + first.address, "--hosts", s.machines[1].address, "--yes", "--package", pack[1], "--checksum", pack[3]}
 
-	first.root("dpkg --purge homelab")
+	first.mustRunAsRoot("dpkg --purge homelab")
 	s.mustSay(s.hlctl(recoverFirst...), 0, "with the backup of", "a new host agent on pve1", "The controller c1 is running")
-	s.awaitOnline(pves(3)...)
+	s.awaitOnline(pveNames(3)...)
 	s.eventually("the guests are taken back", func() (bool, string) { a := s.apply(s.spec); return a.exit == 0, a.String() })
-	s.mustBeHealthy(names(3)...)
+	s.mustBeHealthy(guestNames(3)...)
 
-	s.machines[1].root("dpkg --purge homelab")
+	s.machines[1].mustRunAsRoot("dpkg --purge homelab")
 	s.add(s.machines[1], append(pack, "--replace")...)
-	s.awaitOnline(pves(3)...)
-	s.settles(s.spec, names(3)...)
+	s.awaitOnline(pveNames(3)...)
+	s.mustSettleInOneApply(s.spec, guestNames(3)...)
 
-	first.root("systemctl stop hl-controller && truncate -s 20000 /var/lib/hl-controller/store/etcd/member/snap/db; systemctl start hl-controller || true")
+	first.mustRunAsRoot("systemctl stop hl-controller && truncate -s 20000 /var/lib/hl-controller/store/etcd/member/snap/db; systemctl start hl-controller || true")
 	if said := first.journal("hl-controller"); !strings.Contains(said, "hlctl recover root@"+first.address) {
 		t.Errorf("the journal has no way out:\n%s", said)
 	}
 	s.mustSay(s.hlctl(recoverFirst...), 0, "the old controller's keys and store were moved to")
 	first.mustHave("hl-controller", "ActiveState=active", "UnitFileState=enabled")
-	s.awaitOnline(pves(3)...)
+	s.awaitOnline(pveNames(3)...)
 	s.mustChangeNothing(s.spec)
 }
 
@@ -219,8 +219,8 @@ func (s *site) convergesAgainst(troubles map[string]trouble) {
 	s.t.Logf("it is there after %.1f s\n%s", time.Since(began).Seconds(), strings.Join(story, "\n"))
 }
 
-// beside runs a command on the machine's files, whether or not it can be logged in.
-func (m *machine) beside(command string) string {
+// runOnFiles runs a command on the machine's files, whether or not it can be logged in.
+func (m *machine) runOnFiles(command string) string {
 	out, _ := m.s.inside("chroot", filepath.Join("/run/site", m.name, "root"), "sh", "-c", command).CombinedOutput()
 	return string(out)
 }

@@ -16,20 +16,20 @@ import (
 )
 
 func TestHostsAreUpgradedAndRemoved(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	s := newSite(t, 3)
 	s.mustHlctl("init", "homelab", "--controller", "c1@"+s.machines[0].address, "--out", s.path("home", "homelab.yaml"))
 	for _, m := range s.machines {
-		s.add(m, s.pack("1.0")...)
+		s.add(m, s.packageFlags("1.0")...)
 	}
 	s.mustApply(s.spec, 0)
 
 	s.stage("a run refuses an upgrade, and survives one by dpkg", (*site).exchangesInMidApply)
-	s.stage("a broken package is rolled back on the first host", (*site).goesBack)
-	s.stage("hosts are upgraded one at a time, the controller's last", (*site).upgrades)
-	s.stage("a removed host keeps its guests", (*site).removes)
-	s.stage("a host that is removed while it is off stays out", (*site).removesSilent)
-	s.stage("the last host is removed with its controller", (*site).ends)
+	s.stage("a broken package is rolled back on the first host", (*site).mustHaveRolledBack)
+	s.stage("hosts are upgraded one at a time, the controller's last", (*site).upgradeAllHosts)
+	s.stage("a removed host keeps its guests", (*site).removeAndReaddHost)
+	s.stage("a host that is removed while it is off stays out", (*site).removeAndReaddUnreachableHost)
+	s.stage("the last host is removed with its controller", (*site).removeAllHosts)
 }
 
 // in is the site for a test within its test.
@@ -64,13 +64,13 @@ func (u upgraded) results() string {
 	return strings.Join(list, ", ")
 }
 
-// alive are the processes that must outlive what is done to agents, guests' and members
+// survivingProcesses are the processes that must outlive what is done to agents, guests' and members
 // as they are.
-func (s *site) alive() map[string]string {
+func (s *site) survivingProcesses() map[string]string {
 	s.t.Helper()
 	list := map[string]string{}
 	for i, m := range s.machines {
-		list[names(3)[i]] = fmt.Sprint("kvm ", m.kvm(201+i))
+		list[guestNames(3)[i]] = fmt.Sprint("kvm ", m.kvmPID(201+i))
 	}
 	var members []memberDoc
 	s.eventually("all members are healthy", func() (bool, string) {
@@ -86,7 +86,7 @@ func (s *site) alive() map[string]string {
 func (s *site) mustLiveOn(before map[string]string) {
 	s.t.Helper()
 	s.eventually("the same VMs and members", func() (bool, string) {
-		now := s.alive()
+		now := s.survivingProcesses()
 		return maps.Equal(now, before), fmt.Sprintf("before: %v\nnow:    %v", before, now)
 	})
 }
@@ -96,9 +96,9 @@ func (s *site) pids() map[string]string {
 	s.t.Helper()
 	list := map[string]string{}
 	for _, m := range s.machines {
-		list[m.name] = m.unit("hl-agent")["MainPID"]
+		list[m.name] = m.unitProperties("hl-agent")["MainPID"]
 	}
-	list["c1"] = s.machines[0].unit("hl-controller")["MainPID"]
+	list["c1"] = s.machines[0].unitProperties("hl-controller")["MainPID"]
 	return list
 }
 
@@ -106,7 +106,7 @@ func (s *site) pids() map[string]string {
 // one does.
 func (m *machine) blockQM() (working func() (bool, string), release func()) {
 	m.s.t.Helper()
-	m.root("mkfifo /run/hold && mv /usr/sbin/qm /usr/sbin/qm.lab && cat >/usr/sbin/qm && chmod 755 /usr/sbin/qm",
+	m.mustRunAsRoot("mkfifo /run/hold && mv /usr/sbin/qm /usr/sbin/qm.lab && cat >/usr/sbin/qm && chmod 755 /usr/sbin/qm",
 		"#!/bin/bash\n[ \"$1\" != create ] || read -r </run/hold\nexec -a /usr/sbin/qm /opt/lab/hl-lab \"$@\"\n")
 	working = func() (bool, string) {
 		at := m.processes("system.slice/hl-agent.service")
@@ -119,7 +119,7 @@ func (m *machine) blockQM() (working func() (bool, string), release func()) {
 	}
 	return working, func() {
 		m.s.t.Helper()
-		m.root("mv /usr/sbin/qm.lab /usr/sbin/qm && echo >/run/hold && rm /run/hold")
+		m.mustRunAsRoot("mv /usr/sbin/qm.lab /usr/sbin/qm && echo >/run/hold && rm /run/hold")
 	}
 }
 
@@ -128,24 +128,24 @@ func (m *machine) blockQM() (working func() (bool, string), release func()) {
 func (s *site) exchangesInMidApply() {
 	t := s.t
 	m := s.machines[1]
-	next := s.pack("1.0.1")
+	next := s.packageFlags("1.0.1")
 	deb := filepath.Join(next[1], "homelab_1.0.1_amd64.deb")
 	m.copy(deb, "/var/cache/homelab/")
 	m.answerAt(112)
-	spec := s.edited(s.spec, func(d doc) {
+	spec := s.writeEditedSpec(s.spec, func(d doc) {
 		at(d, "guests")["k3s-4"] = doc{"host": m.name, "vmid": 204, "k3s": doc{"role": "agent"}, "networks": []any{doc{"network": "lan", "ip": siteNet + ".112/24"}}}
 	})
 
 	created := s.countCalls("create")
-	before := s.alive()
-	agent := m.unit("hl-agent")["MainPID"]
+	before := s.survivingProcesses()
+	agent := m.unitProperties("hl-agent")["MainPID"]
 	working, release := m.blockQM()
 	a := s.startApply(s.config, spec, nil)
 	s.eventually("qm create to be at work", working)
 
 	r := s.hlctl(append([]string{"hosts", "upgrade"}, next...)...)
 	for _, m := range s.machines {
-		if v := m.root("dpkg-query -W homelab"); !strings.HasSuffix(v, "\t1.0") {
+		if v := m.mustRunAsRoot("dpkg-query -W homelab"); !strings.HasSuffix(v, "\t1.0") {
 			t.Errorf("%s has %s", m.name, v)
 		}
 	}
@@ -177,15 +177,15 @@ func (s *site) exchangesInMidApply() {
 	}
 
 	m.mustHave("hl-agent", "ActiveState=active", "Result=success", "NRestarts=0")
-	if m.unit("hl-agent")["MainPID"] == agent {
+	if m.unitProperties("hl-agent")["MainPID"] == agent {
 		t.Error("the agent was not exchanged")
 	}
 	if n := s.countCalls("create") - created; n != 1 {
 		t.Errorf("qm create was called %d times", n)
 	}
 
-	s.mustBeHealthy(names(4)...)
-	now := s.alive()
+	s.mustBeHealthy(guestNames(4)...)
+	now := s.survivingProcesses()
 	maps.DeleteFunc(now, func(name, _ string) bool { return name == "member k3s-4" })
 	if !maps.Equal(now, before) {
 		t.Errorf("before: %v\nnow:    %v", before, now)
@@ -197,10 +197,10 @@ func (s *site) exchangesInMidApply() {
 	s.mustChangeNothing(s.spec)
 }
 
-// goesBack wants the first host to have its old package again, and nothing else changed.
-func (s *site) goesBack() {
-	pack := s.pack(brokenVersion)
-	before := s.alive()
+// mustHaveRolledBack wants the first host to have its old package again, and nothing else changed.
+func (s *site) mustHaveRolledBack() {
+	pack := s.packageFlags(brokenVersion)
+	before := s.survivingProcesses()
 	pids := s.pids()
 
 	u, r := s.upgrade(1, pack)
@@ -223,14 +223,14 @@ func (s *site) goesBack() {
 	}
 
 	s.mustLiveOn(before)
-	s.mustBeHealthy(names(4)...)
+	s.mustBeHealthy(guestNames(4)...)
 	s.mustChangeNothing(s.spec) // which a pause would not let it say
 }
 
-// upgrades brings all to 1.1.
-func (s *site) upgrades() {
-	pack := s.pack("1.1")
-	before := s.alive()
+// upgradeAllHosts brings all to 1.1.
+func (s *site) upgradeAllHosts() {
+	pack := s.packageFlags("1.1")
+	before := s.survivingProcesses()
 	pids := s.pids()
 	u, _ := s.upgrade(0, pack)
 	if got, want := u.results(), "pve2 1.0.1->1.1 upgraded, pve3 1.0->1.1 upgraded, pve1 1.0->1.1 upgraded"; got != want {
@@ -240,7 +240,7 @@ func (s *site) upgrades() {
 	// The machines have one clock. A host is begun when the one before is there.
 	ready := int64(0)
 	for _, i := range []int{1, 2, 0} {
-		have := s.machines[i].unit("hl-agent")
+		have := s.machines[i].unitProperties("hl-agent")
 		began, _ := strconv.ParseInt(have["ExecMainStartTimestampMonotonic"], 10, 64)
 		if began <= ready {
 			s.t.Errorf("pve%d was begun at %d, and the one before was ready at %d", i+1, began, ready)
@@ -258,7 +258,7 @@ func (s *site) upgrades() {
 		}
 	}
 	s.mustLiveOn(before)
-	s.mustBeHealthy(names(4)...)
+	s.mustBeHealthy(guestNames(4)...)
 	s.mustChangeNothing(s.spec)
 
 	u, _ = s.upgrade(0, pack)
@@ -285,8 +285,8 @@ func (s *site) remove(m *machine, flags ...string) removal {
 	return decode[removal](s.lab, 0, s.hlctl(append([]string{"hosts", "remove", m.name, "--yes", "-o", "json"}, flags...)...))
 }
 
-// left are the guests that a removal says it leaves.
-func (r removal) left() string {
+// remainingGuests are the guests that a removal says it leaves.
+func (r removal) remainingGuests() string {
 	var list []string
 	for _, l := range r.Left {
 		list = append(list, fmt.Sprintf("%s (%d) %s", l.Guest, l.VMID, l.Power))
@@ -294,21 +294,21 @@ func (r removal) left() string {
 	return strings.Join(list, ", ")
 }
 
-// without is the Spec without a host and the guests on it.
-func (s *site) without(host string) string {
-	return s.edited(s.spec, func(d doc) {
+// specWithoutHost is the Spec without a host and the guests on it.
+func (s *site) specWithoutHost(host string) string {
+	return s.writeEditedSpec(s.spec, func(d doc) {
 		delete(at(d, "hosts"), host)
 		maps.DeleteFunc(at(d, "guests"), func(_ string, g any) bool { return g.(doc)["host"] == host })
 	})
 }
 
-// removes takes out a host that answers, and takes it in again.
-func (s *site) removes() {
+// removeAndReaddHost takes out a host that answers, and takes it in again.
+func (s *site) removeAndReaddHost() {
 	t := s.t
 	m := s.machines[1]
-	before := s.alive()
+	before := s.survivingProcesses()
 	const kept = "sha256sum /var/lib/hl-agent/ssh_key /root/.ssh/authorized_keys /etc/homelab/agent.yaml"
-	files := m.root(kept)
+	files := m.mustRunAsRoot(kept)
 	r := s.hlctl("hosts", "remove", m.name)
 	r.wantExit(t, 1)
 	r.wantStderr(t, "confirm with --yes")
@@ -320,34 +320,34 @@ func (s *site) removes() {
 	if len(got.Revoked) == 0 {
 		t.Error("got.Revoked is empty, want at least one")
 	}
-	if actual, want := got.left(), "k3s-2 (202) running, k3s-4 (204) running, template@"; !strings.HasPrefix(actual, want) {
+	if actual, want := got.remainingGuests(), "k3s-2 (202) running, k3s-4 (204) running, template@"; !strings.HasPrefix(actual, want) {
 		t.Errorf("got.left = %q, want it to begin with %q", actual, want)
 	}
 	m.mustHave("hl-agent", "ActiveState=inactive", "LoadState=not-found")
 	if at := m.processes("system.slice/hl-agent.service"); len(at) != 0 {
 		t.Errorf("of the agent there is left: %v", at)
 	}
-	if now := m.root(kept); now != files {
+	if now := m.mustRunAsRoot(kept); now != files {
 		t.Errorf("kept\n%s\nwas\n%s", now, files)
 	}
 
 	// The Spec names it still, and then not.
 	s.hlctl("hosts").wantStdout(t, m.name+" was removed, but the last applied Spec still uses it", "hlctl hosts add root@")
-	s.mustChangeNothing(s.without(m.name))
+	s.mustChangeNothing(s.specWithoutHost(m.name))
 	if all := s.hosts(); len(all) != 2 {
 		t.Errorf("hosts: %v", all)
 	}
 	s.mustLiveOn(before)
 
-	s.add(m, s.pack("1.1")...)
+	s.add(m, s.packageFlags("1.1")...)
 	s.mustChangeNothing(s.spec)
-	s.mustBeHealthy(names(4)...)
+	s.mustBeHealthy(guestNames(4)...)
 	s.mustLiveOn(before)
 }
 
-// removesSilent takes out a host whose power is off, for good when it is on again, and
+// removeAndReaddUnreachableHost takes out a host whose power is off, for good when it is on again, and
 // takes it in again with what was kept on it.
-func (s *site) removesSilent() {
+func (s *site) removeAndReaddUnreachableHost() {
 	t := s.t
 	m := s.machines[2]
 	m.powerOff()
@@ -361,7 +361,7 @@ func (s *site) removesSilent() {
 	m.awaitUp()
 	m.awaitUnit("hl-agent", "ActiveState=active")
 	s.eventually("its agent to be told that it was removed", func() (bool, string) {
-		said := m.root("journalctl --no-pager --boot -o cat -u hl-agent")
+		said := m.mustRunAsRoot("journalctl --no-pager --boot -o cat -u hl-agent")
 		return strings.Contains(said, "was revoked"), said
 	})
 	r = s.hlctl("hosts", "-o", "json")
@@ -383,21 +383,21 @@ func (s *site) removesSilent() {
 	}
 
 	m.mustHave("hl-agent", "ActiveState=inactive", "LoadState=not-found")
-	m.root("mkdir -m 700 /var/lib/hl-agent && cp -a " + filepath.Dir(keys[0]) + "/. /var/lib/hl-agent/")
-	s.add(m, s.pack("1.1")...)
-	s.mustBeHealthy(names(4)...)
+	m.mustRunAsRoot("mkdir -m 700 /var/lib/hl-agent && cp -a " + filepath.Dir(keys[0]) + "/. /var/lib/hl-agent/")
+	s.add(m, s.packageFlags("1.1")...)
+	s.mustBeHealthy(guestNames(4)...)
 	s.mustChangeNothing(s.spec)
 }
 
-// ends removes all hosts, and with the last one its controller.
-func (s *site) ends() {
+// removeAllHosts removes all hosts, and with the last one its controller.
+func (s *site) removeAllHosts() {
 	t := s.t
 	last := s.machines[0]
 	r := s.hlctl("hosts", "remove", last.name, "--yes")
 	r.wantExit(t, 1)
 	r.wantStderr(t, "to remove homelab from all hosts, start with the others: hlctl hosts remove pve2")
 
-	vm := last.kvm(201)
+	vm := last.kvmPID(201)
 	for _, m := range s.machines[1:] {
 		got := s.remove(m)
 		expect.Equal(t, "Package", got.Package, "removed")
@@ -411,11 +411,11 @@ func (s *site) ends() {
 	if !got.Last {
 		t.Error("got.Last = false, want true")
 	}
-	expect.Contains(t, got.left(), "k3s-1 (201) running")
+	expect.Contains(t, got.remainingGuests(), "k3s-1 (201) running")
 	for _, unit := range []string{"hl-agent", "hl-controller"} {
 		last.mustHave(unit, "ActiveState=inactive", "LoadState=not-found")
 	}
-	if now := last.kvm(201); now != vm {
+	if now := last.kvmPID(201); now != vm {
 		t.Errorf("VM 201 was %v and is %v", vm, now)
 	}
 }

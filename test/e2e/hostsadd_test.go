@@ -46,8 +46,8 @@ func newSSHHost(l *lab, name string, has ...string) *sshHost {
 	return h
 }
 
-// at is where a file of the host lies.
-func (h *sshHost) at(file string) string {
+// path is where a file of the host lies.
+func (h *sshHost) path(file string) string {
 	if strings.HasPrefix(file, h.root) || strings.HasPrefix(file, "--") {
 		return file
 	}
@@ -59,8 +59,8 @@ func (h *sshHost) run(c remotetest.Command) int {
 	defer h.mu.Unlock()
 	argv := c.Argv
 	if file, _, _, ok := c.Put(); ok {
-		argv[4] = h.at(file)
-		return h.really(c, argv...)
+		argv[4] = h.path(file)
+		return h.runOnRealSystem(c, argv...)
 	}
 
 	argv = argv[2:] // env LC_ALL=C
@@ -84,7 +84,7 @@ func (h *sshHost) run(c remotetest.Command) int {
 		for _, name := range []string{"agent.yaml", "controller.yaml"} {
 			text, err := os.ReadFile("../../deploy/packages/" + name)
 			if err == nil {
-				err = os.WriteFile(h.at("/etc/homelab/"+name), text, 0o644)
+				err = os.WriteFile(h.path("/etc/homelab/"+name), text, 0o644)
 			}
 			if err != nil {
 				fmt.Fprintln(c.Stderr, err)
@@ -98,25 +98,25 @@ func (h *sshHost) run(c remotetest.Command) int {
 		}
 		fmt.Fprintln(c.Stdout, "ActiveState="+state)
 	case strings.HasPrefix(line, "systemctl enable --now"):
-		h.begin(last)
+		h.startDaemon(last)
 	case strings.HasPrefix(line, "systemctl enable"):
 	case strings.HasPrefix(line, "systemctl stop"):
-		h.stop(last)
+		h.stopDaemon(last)
 	case strings.HasPrefix(line, "systemctl restart"):
-		h.stop(last)
-		h.begin(last)
+		h.stopDaemon(last)
+		h.startDaemon(last)
 	case argv[0] == "/usr/sbin/hl-agent", argv[0] == "/usr/sbin/hl-controller":
 		name := filepath.Base(argv[0])
 		argv[0] = filepath.Join(bin, name)
-		return h.really(c, append(argv, "--config", h.at("/etc/homelab/"+strings.TrimPrefix(name, "hl-")+".yaml"), "--state", h.at("/var/lib/"+name))...)
+		return h.runOnRealSystem(c, append(argv, "--config", h.path("/etc/homelab/"+strings.TrimPrefix(name, "hl-")+".yaml"), "--state", h.path("/var/lib/"+name))...)
 	case slices.Contains([]string{"cat", "ls", "mkdir", "sha256sum", "test", "chown", "mv"}, argv[0]):
 		for i, word := range argv {
 			if strings.HasPrefix(word, "/") {
-				argv[i] = h.at(word)
+				argv[i] = h.path(word)
 			}
 			argv[i] = strings.Replace(argv[i], "--reference=/", "--reference="+h.root+"/", 1)
 		}
-		return h.really(c, argv...)
+		return h.runOnRealSystem(c, argv...)
 	default:
 		fmt.Fprintln(c.Stderr, "not played:", line)
 		return 1
@@ -124,7 +124,7 @@ func (h *sshHost) run(c remotetest.Command) int {
 	return 0
 }
 
-func (h *sshHost) really(c remotetest.Command, argv ...string) int {
+func (h *sshHost) runOnRealSystem(c remotetest.Command, argv ...string) int {
 	cmd := inOwnSession(exec.Command(argv[0], argv[1:]...))
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Stdin, c.Stdout, c.Stderr
@@ -140,10 +140,10 @@ func (h *sshHost) really(c remotetest.Command, argv ...string) int {
 	return 0
 }
 
-// begin starts a daemon with its files where this host has them.
-func (h *sshHost) begin(service string) {
+// startDaemon starts a daemon with its files where this host has them.
+func (h *sshHost) startDaemon(service string) {
 	name := strings.TrimSuffix(service, ".service")
-	config := h.at("/etc/homelab/" + strings.TrimPrefix(name, "hl-") + ".yaml")
+	config := h.path("/etc/homelab/" + strings.TrimPrefix(name, "hl-") + ".yaml")
 	text, err := os.ReadFile(config)
 	switch {
 	case err != nil:
@@ -152,7 +152,7 @@ func (h *sshHost) begin(service string) {
 	case name == "hl-agent": // whose Proxmox is the lab's
 		err = os.WriteFile(config, append(text, "root: "+h.l.host("pve1")+"\n"...), 0o600)
 	default:
-		err = os.WriteFile(config, []byte(strings.ReplaceAll(string(text), " /var/lib/hl-controller", " "+h.at("/var/lib/hl-controller"))), 0o644)
+		err = os.WriteFile(config, []byte(strings.ReplaceAll(string(text), " /var/lib/hl-controller", " "+h.path("/var/lib/hl-controller"))), 0o644)
 	}
 	if err != nil {
 		h.l.t.Error(err)
@@ -161,8 +161,8 @@ func (h *sshHost) begin(service string) {
 	h.daemons = append(h.daemons, service)
 }
 
-// stop ends a daemon, if it runs.
-func (h *sshHost) stop(service string) {
+// stopDaemon ends a daemon, if it runs.
+func (h *sshHost) stopDaemon(service string) {
 	name := strings.TrimSuffix(service, ".service")
 	find := func() (int, bool) {
 		return h.l.find(name, func(argv string) bool { return strings.Contains(argv, name+" --config "+h.root) })
@@ -174,8 +174,8 @@ func (h *sshHost) stop(service string) {
 	h.daemons = slices.DeleteFunc(h.daemons, func(s string) bool { return s == service })
 }
 
-// packaged makes the package that hlctl finds, and gives its checksum.
-func (h *sshHost) packaged() string {
+// buildPackage makes the package that hlctl finds, and gives its checksum.
+func (h *sshHost) buildPackage() string {
 	data := []byte("!<arch>\n")
 	err := os.Mkdir(h.l.path("dist"), 0o700)
 	if err == nil {
@@ -190,11 +190,11 @@ func (h *sshHost) packaged() string {
 // add is hlctl hosts add for this host.
 func (h *sshHost) add(more ...string) result {
 	h.l.t.Helper()
-	return h.l.hlctl(slices.Concat([]string{"hosts", "add", "--from", h.l.path("dist")}, h.login(), more)...)
+	return h.l.hlctl(slices.Concat([]string{"hosts", "add", "--from", h.l.path("dist")}, h.loginArgs(), more)...)
 }
 
-// login returns the arguments with which hlctl reaches this host.
-func (h *sshHost) login() []string {
+// loginArgs returns the arguments with which hlctl reaches this host.
+func (h *sshHost) loginArgs() []string {
 	// Whoever runs the tests keeps their known hosts.
 	config := h.l.path("ssh_config")
 	if err := os.WriteFile(config, []byte("UserKnownHostsFile "+h.l.path("known_hosts")+"\n"), 0o600); err != nil {
@@ -211,7 +211,7 @@ func hostIsAddedOverSSH(l *lab) {
 	l.hlctl("init", "home", "--controller", "c1@"+l.net+".210", "--out", l.path("home.yaml")).mustExit(t, 0)
 
 	h := newSSHHost(l, "pve1", l.net+".1", l.net+".210")
-	sum := h.packaged()
+	sum := h.buildPackage()
 	add := func(sum string, more ...string) result { return h.add(append(more, "--checksum", sum)...) }
 	wrong := strings.Repeat("0a", 32)
 	r := add(wrong)

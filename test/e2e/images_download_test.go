@@ -18,7 +18,7 @@ import (
 )
 
 func TestImageDownloadsReachAllHosts(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newImageLab(t, options{})
 
 	l.stage("a faulty source fails only its guests, and shows no secret", thenTearDown(faultySourcesShowNoSecrets))
@@ -33,10 +33,10 @@ func TestImageDownloadsReachAllHosts(t *testing.T) {
 func imagesAreDownloadedOnce(l *lab) {
 	t := l.t
 	net := newInternet(t)
-	contents := map[string][]byte{"summed": bootable(1, 2*mib), "listed": bootable(2, 2*mib), "bare": bootable(3, 2*mib)}
+	contents := map[string][]byte{"summed": bootableImage(1, 2*mib), "listed": bootableImage(2, 2*mib), "bare": bootableImage(3, 2*mib)}
 	var packed bytes.Buffer
 	z, _ := gzip.NewWriterLevel(&packed, gzip.BestSpeed)
-	if _, err := z.Write(bootable(4, 2*mib)); err != nil {
+	if _, err := z.Write(bootableImage(4, 2*mib)); err != nil {
 		t.Fatal(err)
 	}
 	if err := z.Close(); err != nil {
@@ -66,7 +66,7 @@ func imagesAreDownloadedOnce(l *lab) {
 		running = append(running, name)
 	}
 
-	spec := l.imaged(images, guests)
+	spec := l.specWithImages(images, guests)
 	if _, exit := l.plan(spec); exit != 2 {
 		t.Errorf("exit code of plan = %v, want 2", exit)
 	}
@@ -80,7 +80,7 @@ func imagesAreDownloadedOnce(l *lab) {
 		t.Run(name, func(t *testing.T) {
 			l := l.in(t)
 			if got, want := s.Count(), int64(len(contents[name])); got != want {
-				t.Errorf("the WAN sent %d bytes of an image of %d\n%s", got, want, asked(s))
+				t.Errorf("the WAN sent %d bytes of an image of %d\n%s", got, want, describeRequests(s))
 			}
 			l.mustHaveImage(name, contents[name], l.hostNames()...)
 
@@ -110,11 +110,11 @@ func imagesAreDownloadedOnce(l *lab) {
 	}
 
 	if n := len(list.Requests()); n != 1 {
-		t.Errorf("the list of checksums was read %d times\n%s", n, asked(list))
+		t.Errorf("the list of checksums was read %d times\n%s", n, describeRequests(list))
 	}
 	l.mustBeHealthy(running...)
 	l.mustHaveNoParts()
-	if !strings.Contains(a.told(), "not verified") {
+	if !strings.Contains(a.allText(), "not verified") {
 		t.Errorf("it is not told that image bare was not verified\n%s", a)
 	}
 
@@ -124,11 +124,11 @@ func imagesAreDownloadedOnce(l *lab) {
 	}
 	for name, s := range servers {
 		if n := len(s.Requests()); n != requests[name] {
-			t.Errorf("the second apply or plan read the URL of %s\n%s", name, asked(s))
+			t.Errorf("the second apply or plan read the URL of %s\n%s", name, describeRequests(s))
 		}
 	}
 	if n := len(list.Requests()); n != 1 {
-		t.Errorf("the second apply or plan read the list of checksums\n%s", asked(list))
+		t.Errorf("the second apply or plan read the list of checksums\n%s", describeRequests(list))
 	}
 }
 
@@ -136,16 +136,16 @@ func imagesAreDownloadedOnce(l *lab) {
 // must get the image in the same apply. After repair, all hosts must have it, and the WAN has sent it little more than once.
 func (l *lab) interruptDownload(exit int, interrupt, repair func(host string)) {
 	net := newInternet(l.t)
-	content := bootable(10, 16*mib)
+	content := bootableImage(10, 16*mib)
 	source := net.serve("/half.img", content)
-	g := gated(source, 8*mib)
+	g := newGateAt(source, 8*mib)
 	defer g.release()
 
 	guests := doc{}
 	for _, host := range l.hostNames() {
 		guests["on-"+host] = standby(host, "half")
 	}
-	spec := l.imaged(doc{"half": doc{"url": net.url("/half.img"), "sha256": sha256Of(content)}}, guests)
+	spec := l.specWithImages(doc{"half": doc{"url": net.url("/half.img"), "sha256": sha256Of(content)}}, guests)
 
 	var downloader atomic.Value
 	a := l.startApply(l.config, spec, func(e eventDoc) {
@@ -174,18 +174,18 @@ func (l *lab) interruptDownload(exit int, interrupt, repair func(host string)) {
 	l.mustApply(spec, 0)
 	l.mustHaveImage("half", content, l.hostNames()...)
 	l.mustLeaveNothing()
-	served(l.t, source, len(content), 1, 1.3)
+	mustHaveServed(l.t, source, len(content), 1, 1.3)
 	l.mustChangeNothing(spec)
 }
 
 func downloadSurvivesItsAgent(l *lab) {
-	restart := func(host string) { l.faults([]string{"agent-kill " + host, "agent-start " + host}) }
+	restart := func(host string) { l.injectFaults([]string{"agent-kill " + host, "agent-start " + host}) }
 	l.interruptDownload(0, restart, func(host string) { l.awaitOnline(host) })
 }
 
 // The run waits two minutes for the host.
 func TestImageDownloadSurvivesAPowerCutOfItsHost(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newImageLab(t, options{})
 	l.interruptDownload(3, func(host string) { l.fault("host-off", host) }, func(host string) {
 		l.fault("host-on", host)
@@ -198,7 +198,7 @@ func TestImageDownloadSurvivesAPowerCutOfItsHost(t *testing.T) {
 func faultySourcesShowNoSecrets(l *lab) {
 	t := l.t
 	net := newInternet(t)
-	content := bootable(80, 2*mib)
+	content := bootableImage(80, 2*mib)
 	secrets := []string{"keeper-of-images", "very-hidden-word", "another-hidden-word", "signed-by-somebody"}
 	address := func(password, path string) string {
 		return fmt.Sprintf("https://%s:%s@%s%s?signature=%s", secrets[0], password, net.address, path, secrets[3])
@@ -221,7 +221,7 @@ func faultySourcesShowNoSecrets(l *lab) {
 		"lying":  doc{"url": address(secrets[1], "/lying.img"), "sha256": strings.Repeat("ab", 32)},
 	}
 	guests := doc{"l-1": standby("pve1", "locked"), "l-2": standby("pve2", "locked"), "d-1": standby("pve1", "denied"), "y-2": standby("pve2", "lying")}
-	spec := l.imaged(images, guests)
+	spec := l.specWithImages(images, guests)
 
 	watch := l.watchProcesses()
 	a := l.mustApply(spec, 3)
@@ -236,7 +236,7 @@ func faultySourcesShowNoSecrets(l *lab) {
 		}
 	}
 
-	shown := map[string]string{"the processes": seen, "apply": a.told() + fmt.Sprintf("%+v", a.events)}
+	shown := map[string]string{"the processes": seen, "apply": a.allText() + fmt.Sprintf("%+v", a.events)}
 	for _, e := range a.events {
 		if e.Call != nil {
 			shown["apply"] += strings.Join(e.Call.Args, " ") + e.Call.Error
@@ -277,7 +277,7 @@ func faultySourcesShowNoSecrets(l *lab) {
 
 // iso is an ISO file.
 func iso(seed uint64) []byte {
-	content := bootable(seed, mib)
+	content := bootableImage(seed, mib)
 	copy(content[32769:], "CD001")
 	return content
 }
@@ -290,7 +290,7 @@ func isoIsInTheDrive(l *lab) {
 	content := iso(60)
 	source := net.serve("/tools.iso", content)
 	guests := doc{"cd-1": doc{"host": "pve1", "image": "lab", "cdrom": "tools"}, "cd-2": doc{"host": "pve2", "image": "lab", "cdrom": "tools", "state": "stopped"}}
-	spec := l.imaged(doc{
+	spec := l.specWithImages(doc{
 		"lab": doc{"url": "file:" + l.path("files/lab.img")}, "tools": doc{"url": net.url("/tools.iso"), "type": "iso", "sha256": sha256Of(content)},
 	}, guests)
 
@@ -336,7 +336,7 @@ func isoIsInTheDrive(l *lab) {
 	who.mustBeMadeAnew(l, "cd-1", false)
 	l.mustBeHealthy("cd-1")
 	inDrive()
-	served(t, source, len(content), 1, 1)
+	mustHaveServed(t, source, len(content), 1, 1)
 	l.mustChangeNothing(spec)
 	l.mustLeaveNothing()
 }
@@ -350,16 +350,16 @@ func unfitHostsDownloadNothing(l *lab) {
 	const head = 128 << 10
 	serve := func(path string, content []byte) doc {
 		s := net.serve(path, content)
-		gated(s, head)
+		newGateAt(s, head)
 		t.Cleanup(func() {
 			if n := s.Count(); n > head {
-				t.Errorf("the WAN sent %d bytes of %s\n%s", n, path, asked(s))
+				t.Errorf("the WAN sent %d bytes of %s\n%s", n, path, describeRequests(s))
 			}
 		})
 		return doc{"url": net.url(path), "sha256": sha256Of(content)}
 	}
 
-	large := bootable(70, 2*mib)
+	large := bootableImage(70, 2*mib)
 	copy(large, qcow2Header(20<<30))
 	disc := serve("/disc.iso", iso(72))
 	disc["type"] = "iso"
@@ -367,9 +367,9 @@ func unfitHostsDownloadNothing(l *lab) {
 		"big": standby("pve1", "big"), "full": standby("pve2", "full"), "disc": doc{"host": "pve3", "image": "lab", "cdrom": "disc", "state": "stopped"},
 		"ok-1": doc{"host": "pve1", "image": "lab"}, "ok-3": doc{"host": "pve3", "image": "lab", "clone": "off"},
 	}
-	spec := l.imaged(doc{
+	spec := l.specWithImages(doc{
 		"lab": doc{"url": "file:" + l.path("files/lab.img")},
-		"big": serve("/big.img", large), "full": serve("/full.img", bootable(71, 2*mib)), "disc": disc,
+		"big": serve("/big.img", large), "full": serve("/full.img", bootableImage(71, 2*mib)), "disc": disc,
 	}, guests, func(d doc) { at(d, "guests", "disc")["clone"] = "off" })
 
 	config := l.path("pmxcfs/storage.cfg")

@@ -19,14 +19,14 @@ func (l *lab) buildTemplate(content []byte) {
 }
 
 func imageFollowsItsTemplate(l *lab) {
-	older := bootable(50, 2*mib)
-	newer := bootable(51, 2*mib)
+	older := bootableImage(50, 2*mib)
+	newer := bootableImage(51, 2*mib)
 	images := doc{"golden": doc{"template": 9000}}
 	guests := doc{"a": doc{"host": "pve2", "image": "golden"}}
-	spec := l.imaged(images, guests)
+	spec := l.specWithImages(images, guests)
 
 	l.buildTemplate(older)
-	before := l.keep("9000")
+	before := l.snapshotVMs("9000")
 	l.mustApply(spec, 0)
 	l.mustBeMadeOf("a", older)
 	l.mustBeAsBefore(before, "the copy", "9000")
@@ -48,7 +48,7 @@ func imageFollowsItsTemplate(l *lab) {
 
 	l.qm("pve1", "destroy", "9000")
 	guests["b"] = doc{"host": "pve2", "image": "golden", "clone": "full"}
-	l.mustApply(l.imaged(images, guests), 0)
+	l.mustApply(l.specWithImages(images, guests), 0)
 	l.mustBeMadeOf("b", newer)
 	l.mustBeHealthy("a", "b")
 	l.buildTemplate(newer) // our own template has left its VMID free
@@ -56,14 +56,14 @@ func imageFollowsItsTemplate(l *lab) {
 }
 
 func templateWithoutCloudInitFails(l *lab) {
-	content := bootable(52, 2*mib)
+	content := bootableImage(52, 2*mib)
 	copy(content[labdisk.MarkerOffset:], labdisk.Marker+labdisk.WithoutCloudInit+"\x00")
 	l.buildTemplate(content)
-	spec := l.imaged(doc{"golden": doc{"template": 9000}}, doc{"a": doc{"host": "pve1", "image": "golden", "timeouts": doc{"boot": "30s"}}})
+	spec := l.specWithImages(doc{"golden": doc{"template": 9000}}, doc{"a": doc{"host": "pve1", "image": "golden", "timeouts": doc{"boot": "30s"}}})
 	l.mustTell(l.mustApply(spec, 3), "probably has no cloud-init")
 
 	l.qm("pve1", "destroy", "9000")
-	l.buildTemplate(bootable(53, 2*mib))
+	l.buildTemplate(bootableImage(53, 2*mib))
 	l.mustDo(0, "guests", "recreate", "--outdated", "--destroy", "a")
 	l.mustBeHealthy("a")
 }

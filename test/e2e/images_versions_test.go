@@ -14,7 +14,7 @@ import (
 )
 
 func TestImageVersionsChangeOnlyOnRequest(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newImageLab(t, options{hosts: 2})
 
 	l.stage("an image is pinned until --newest", thenTearDown(imageIsPinnedUntilNewest))
@@ -48,16 +48,16 @@ func (l *lab) mustBeMadeOf(guest string, content []byte) {
 func imageIsPinnedUntilNewest(l *lab) {
 	t := l.t
 	net := newInternet(t)
-	older := bootable(40, 2*mib)
-	newer := bootable(41, 2*mib)
-	first := bootable(42, 2*mib)
-	second := bootable(43, 2*mib)
+	older := bootableImage(40, 2*mib)
+	newer := bootableImage(41, 2*mib)
+	first := bootableImage(42, 2*mib)
+	second := bootableImage(43, 2*mib)
 	moving := net.serve("/moving.img", older)
 	lost := net.serve("/lost.img", first)
 	images := doc{"moving": doc{"url": net.url("/moving.img")}, "lost": doc{"url": net.url("/lost.img")}}
 	guests := doc{"m-1": doc{"host": "pve1", "image": "moving"}, "m-2": doc{"host": "pve2", "image": "moving"}, "w-1": standby("pve1", "lost")}
 
-	spec := l.imaged(images, guests)
+	spec := l.specWithImages(images, guests)
 	l.mustApply(spec, 0)
 	l.mustBeHealthy("m-1", "m-2")
 
@@ -79,7 +79,7 @@ func imageIsPinnedUntilNewest(l *lab) {
 		}
 
 		guests["w-2"] = standby("pve2", "lost")
-		spec = l.imaged(images, guests)
+		spec = l.specWithImages(images, guests)
 		a := l.mustApply(spec, 3)
 		l.mustTell(a, sha256Of(first), sha256Of(second), "hlctl images fetch lost --newest")
 		l.mustNotBeMade("w-2")
@@ -92,12 +92,12 @@ func imageIsPinnedUntilNewest(l *lab) {
 		l.mustBeMadeOf("w-2", second)
 	})
 
-	still := l.still("m-1", "m-2")
+	still := l.guestFingerprints("m-1", "m-2")
 	a := l.mustDo(0, "images", "fetch", "moving", "--newest")
 	l.mustTell(a, sha256Of(older), sha256Of(newer))
 	l.mustBeStill(still, "m-1", "m-2")
 	l.mustBeHealthy("m-1", "m-2")
-	served(t, moving, 4*mib, 1, 1) // both files, once each
+	mustHaveServed(t, moving, 4*mib, 1, 1) // both files, once each
 
 	copies := l.images("moving")
 	for _, host := range []string{"pve1", "pve2"} {
@@ -135,11 +135,11 @@ func imageIsPinnedUntilNewest(l *lab) {
 	l.mustBeMadeOf("m-1", older)
 	l.mustBeHealthy("m-1", "m-2")
 	prune()
-	served(t, moving, 4*mib, 1, 1)
+	mustHaveServed(t, moving, 4*mib, 1, 1)
 
 	// Another name for a file that is there needs no other file.
 	images["same"], guests["s-2"] = doc{"url": net.url("/nowhere.img"), "sha256": sha256Of(newer)}, standby("pve2", "same")
-	spec = l.imaged(images, guests)
+	spec = l.specWithImages(images, guests)
 	l.mustApply(spec, 0)
 	l.mustBeMadeOf("s-2", newer)
 	l.mustChangeNothing(spec)

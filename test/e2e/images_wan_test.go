@@ -73,8 +73,8 @@ func (n *internet) url(path string) string { return "https://" + n.address + pat
 
 const mib = 1 << 20
 
-// bootable is a disk image that the lab boots, of bytes that no other seed gives.
-func bootable(seed uint64, size int) []byte {
+// bootableImage is a disk image that the lab boots, of bytes that no other seed gives.
+func bootableImage(seed uint64, size int) []byte {
 	image := make([]byte, size)
 	random := rand.New(rand.NewPCG(seed, 4))
 	for at := 64 << 10; at < size; at += 8 {
@@ -91,11 +91,11 @@ func sha256Of(content []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// imaged is the lab's Spec with these images and guests instead of its own. What a
+// specWithImages is the lab's Spec with these images and guests instead of its own. What a
 // guest does not say is that of a small VM that is in no cluster.
-func (l *lab) imaged(images, guests doc, more ...func(doc)) string {
+func (l *lab) specWithImages(images, guests doc, more ...func(doc)) string {
 	l.t.Helper()
-	return l.edited(l.spec, func(d doc) {
+	return l.writeEditedSpec(l.spec, func(d doc) {
 		d["images"] = images
 		d["guests"] = guests
 		delete(at(d, "defaults"), "image")
@@ -247,16 +247,16 @@ func (l *lab) writeAt(file string, at int64, data []byte) {
 	}
 }
 
-// served wants a server to have sent between the two shares of an image's size.
-func served(t *testing.T, s *wan.Server, size int, least, most float64) {
+// mustHaveServed wants a server to have sent between the two shares of an image's size.
+func mustHaveServed(t *testing.T, s *wan.Server, size int, least, most float64) {
 	t.Helper()
 	if share := float64(s.Count()) / float64(size); share < least || share > most {
-		t.Errorf("the WAN sent %.4f times the image, %.2f to %.2f times was wanted\n%s", share, least, most, asked(s))
+		t.Errorf("the WAN sent %.4f times the image, %.2f to %.2f times was wanted\n%s", share, least, most, describeRequests(s))
 	}
 }
 
-// asked is what a server was asked for, for a failed test.
-func asked(s *wan.Server) string {
+// describeRequests is what a server was asked for, for a failed test.
+func describeRequests(s *wan.Server) string {
 	var b strings.Builder
 	for _, r := range s.Requests() {
 		fmt.Fprintf(&b, "  %s %s Range %q If-Range %s: %d bytes\n", r.Method, r.Path, r.Range, r.IfRange, r.Sent)
@@ -274,8 +274,8 @@ type gate struct {
 	first         <-chan struct{} // the end of its request
 }
 
-// gated closes a gate at an offset of what the server sends.
-func gated(s *wan.Server, at int64) *gate {
+// newGateAt closes a gate at an offset of what the server sends.
+func newGateAt(s *wan.Server, at int64) *gate {
 	g := &gate{at: at, reached: make(chan struct{}), open: make(chan struct{})}
 	s.Change(func(s *wan.Server) {
 		s.Gate = func(offset int64, done <-chan struct{}) {

@@ -16,7 +16,7 @@ import (
 
 // The second stage stops the lab's agent. Each later one makes the host a part of a new fleet.
 func TestInstallationOfAFirstHost(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{hosts: 1})
 
 	l.stage("every socket of the daemons needs a certificate", socketsNeedACertificate)
@@ -48,8 +48,8 @@ func (l *lab) start(name, program string, args ...string) (log string) {
 	return log
 }
 
-// pasted runs a line that is shown to people, with our programs.
-func (l *lab) pasted(line string) result {
+// runPastedLine runs a line that is shown to people, with our programs.
+func (l *lab) runPastedLine(line string) result {
 	l.t.Helper()
 	cmd := inOwnSession(exec.Command("sh", "-c", line))
 	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
@@ -84,7 +84,7 @@ func fleetIsInstalledByHand(l *lab) {
 	if err := os.Rename(in("conf", "controller-c1"), state); err != nil {
 		t.Fatal(err)
 	}
-	replace(t, filepath.Join(state, "controller.yaml"), "/var/lib/hl-controller", state)
+	replaceInFile(t, filepath.Join(state, "controller.yaml"), "/var/lib/hl-controller", state)
 	l.start("c1", "hl-controller", "--config", filepath.Join(state, "controller.yaml"))
 
 	var token struct{ Command string }
@@ -105,13 +105,13 @@ func fleetIsInstalledByHand(l *lab) {
 
 	line := token.Command + " --config " + config + " --state " + in("hl-agent")
 	for range 2 {
-		r := l.pasted(line)
+		r := l.runPastedLine(line)
 		r.mustExit(t, 0)
 		r.wantStdout(t, "enrolled as agent@pve1 of fleet home")
 	}
 
 	// The token is worth nothing to another one, who has the line from a history.
-	r = l.pasted(strings.ReplaceAll(token.Command, "--token -", "--token - --config "+in("thief.yaml")+" --state "+in("thief")))
+	r = l.runPastedLine(strings.ReplaceAll(token.Command, "--token -", "--token - --config "+in("thief.yaml")+" --state "+in("thief")))
 	if r.exit == 0 {
 		t.Errorf("exit code = 0, want the used token refused\n%s", r)
 	}
@@ -143,8 +143,8 @@ func fleetIsInstalledByHand(l *lab) {
 	l.awaitOnline("pve1")
 }
 
-// replace puts one text for another in a file.
-func replace(t *testing.T, file, old, text string) {
+// replaceInFile puts one text for another in a file.
+func replaceInFile(t *testing.T, file, old, text string) {
 	t.Helper()
 	data, err := os.ReadFile(file)
 	if err == nil {

@@ -21,7 +21,7 @@ type workstation struct {
 // sh runs a command line, which must succeed, and returns its output.
 func (w *workstation) sh(line string) string {
 	w.t.Helper()
-	argv := slices.Concat(w.network(), w.env, []string{"sh", "-euc", line})
+	argv := slices.Concat(w.networkPrefix(), w.env, []string{"sh", "-euc", line})
 	cmd := exec.CommandContext(w.t.Context(), argv[0], argv[1:]...)
 	cmd.Dir = w.home
 	out, err := cmd.CombinedOutput()
@@ -100,7 +100,7 @@ go install github.com/homeiac/homelab/cli/hlctl@main 2>log || { cat log; false; 
 		m.copy(w.spec, "/root/lab.yaml")
 		m.copy(w.key(), "/root/.ssh/id_ed25519")
 		m.copy(w.path("home", ".ssh", "known_hosts"), "/root/.ssh/known_hosts")
-		t.Log(m.root("chmod 600 /root/.ssh/id_ed25519 && dpkg -i /root/hlctl.deb"))
+		t.Log(m.mustRunAsRoot("chmod 600 /root/.ssh/id_ed25519 && dpkg -i /root/hlctl.deb"))
 		w.sh(`mkdir bin && echo '#!/bin/sh
 exec ssh -F none -i .ssh/id_ed25519 -o UserKnownHostsFile=.ssh/known_hosts root@` + m.address + ` hlctl "$@"' >bin/hlctl && chmod +x bin/hlctl`)
 		w.mustBeginAFleet()

@@ -22,7 +22,7 @@ guests:
 
 // Seven lines become a cluster, on hosts that are in use. Its version stays whatever the channel does, until k3s upgrade moves it.
 func TestK3sChannelMovesAClusterOnlyOnUpgrade(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{hosts: 3, unprepared: true, more: []string{"--layout", "lvm", "--lived-in"}})
 	spec := l.path("short.yaml")
 

@@ -14,7 +14,7 @@ import (
 // k3s comes from the WAN once, also over a line that breaks. A wrong file reaches no guest, a recreation needs no WAN,
 // and guests download k3s by themselves where the hosts cannot.
 func TestK3sIsDownloadedOnce(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	const first, second, third = "v1.35.0+k3s1", "v1.35.1+k3s1", "v1.35.2+k3s1"
 	internet := newInternet(t)
 	site := wan.NewK3s(labk3s.InstallScript)
@@ -33,7 +33,7 @@ func TestK3sIsDownloadedOnce(t *testing.T) {
 
 	l := newLab(t, options{hosts: 2})
 	spec := func(version string, images bool) string {
-		return l.edited(l.hasty(l.spec), func(d doc) {
+		return l.writeEditedSpec(l.withShortTimeouts(l.spec), func(d doc) {
 			source := doc{"script": internet.url(wan.K3sScript), "releases": internet.url(wan.K3sReleases)}
 			if images {
 				source["images"] = "release"

@@ -10,7 +10,7 @@ import (
 )
 
 func TestK3sSettingsFollowTheSpec(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
 	l.applyChanges(withTimeout("unwellAfter", "3s"), withWorkerLabels(doc{"tier": "old", "dropped": "yes", "rack": "a"}))
 
@@ -37,11 +37,11 @@ func labelsFollowTheSpec(l *lab) {
 func taintsFollowTheSpec(l *lab) {
 	const key = "CriticalAddonsOnly"
 	with := func(effect string) string {
-		return l.edited(l.spec, withK3sKeys(doc{"servers": doc{"taints": []string{key + "=true:" + effect}}}))
+		return l.writeEditedSpec(l.spec, withK3sKeys(doc{"servers": doc{"taints": []string{key + "=true:" + effect}}}))
 	}
 	nodeOf := func(name string) string { return l.output("k3s-1", "k3s kubectl get node "+name+" -o json") }
 
-	l.settles(with("NoExecute"), names(2)...)
+	l.mustSettleInOneApply(with("NoExecute"), guestNames(2)...)
 	expect.Contains(l.t, nodeOf("k3s-1"), key)
 	expect.Absent(l.t, nodeOf("k3s-2"), key)
 
@@ -54,7 +54,7 @@ func taintsFollowTheSpec(l *lab) {
 // and its own rules when k3s is removed beside Cilium.
 func firewallRulesSurvive(l *lab) {
 	const own, rules = "-A INPUT -j OWN\n", "-A INPUT -j OWN\n-A INPUT -j KUBE-ROUTER-INPUT\n-A FORWARD -j FLANNEL-FWD\n"
-	for _, guest := range names(2) {
+	for _, guest := range guestNames(2) {
 		l.inGuest(guest, "printf %s '"+rules+"' | iptables-restore")
 	}
 
@@ -64,7 +64,7 @@ func firewallRulesSurvive(l *lab) {
 	before := []int{starts("k3s-1"), starts("k3s-2")}
 
 	l.applyChanges(withK3sKeys(doc{"config": doc{"kubelet-arg": []string{"max-pods=100"}}, "env": doc{"NO_PROXY": "a.example"}}))
-	for i, guest := range names(2) {
+	for i, guest := range guestNames(2) {
 		expect.Equal(l.t, "rules of "+guest, l.output(guest, "iptables-save"), rules)
 		expect.Equal(l.t, "starts of k3s in "+guest, starts(guest), before[i]+1)
 	}
@@ -87,7 +87,7 @@ func firewallRulesSurvive(l *lab) {
 // it had. Where the typo stays on a node all the same, the corrected Spec repairs it.
 func typoIsRolledBack(l *lab) {
 	with := func(arg, proxy string) string {
-		return l.edited(l.spec, func(d doc) {
+		return l.writeEditedSpec(l.spec, func(d doc) {
 			at(d, "k3s", "config")["kubelet-arg"] = []string{arg}
 			at(d, "k3s")["env"] = doc{"NO_PROXY": proxy}
 		})
@@ -105,6 +105,6 @@ func typoIsRolledBack(l *lab) {
 	l.inGuest("k3s-1", "sed -i s/max-pods/max-pod/ /etc/rancher/k3s/config.yaml; systemctl stop k3s")
 	corrected := with("max-pods=200", "b.example")
 	l.mustApply(corrected, 0)
-	l.mustBeHealthy(names(2)...)
+	l.mustBeHealthy(guestNames(2)...)
 	l.mustChangeNothing(corrected)
 }

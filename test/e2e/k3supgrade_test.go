@@ -34,24 +34,24 @@ func (l *lab) versions() string {
 }
 
 func TestK3sUpgradeKeepsTheQuorum(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{})
 	l.applyChanges(withTimeout("drain", "1s"))
 
 	l.stage("nothing begins without the release", func(l *lab) {
 		before := l.versions()
-		l.mustTell(l.mustApply(l.edited(l.spec, withK3sKeys(doc{"version": nextK3sPatch})), 3), "scp k3s root@pve3:")
+		l.mustTell(l.mustApply(l.writeEditedSpec(l.spec, withK3sKeys(doc{"version": nextK3sPatch})), 3), "scp k3s root@pve3:")
 		expect.Equal(l.t, "versions", l.versions(), before)
 	})
 	l.stage("one server after another, despite kills", upgradeAllServers)
 	l.stage("a lower and a skipped version are refused", func(l *lab) {
-		l.mustTell(l.mustApply(l.edited(l.spec, withK3sKeys(doc{"version": "v1.35.0+k3s1"})), 3), "hlctl k3s upgrade v1.35.0+k3s1 --back")
-		l.mustTell(l.mustApply(l.edited(l.spec, withK3sKeys(doc{"version": "v1.37.0+k3s1"})), 3), "v1.36")
+		l.mustTell(l.mustApply(l.writeEditedSpec(l.spec, withK3sKeys(doc{"version": "v1.35.0+k3s1"})), 3), "hlctl k3s upgrade v1.35.0+k3s1 --back")
+		l.mustTell(l.mustApply(l.writeEditedSpec(l.spec, withK3sKeys(doc{"version": "v1.37.0+k3s1"})), 3), "v1.36")
 	})
 	l.stage("a broken setting is rolled back", func(l *lab) {
-		l.mustTell(l.apply(l.edited(l.spec, withK3sKeys(doc{"config": doc{"kubelet-arg": "no-such-flag=x"}}))), "rolled back", "node is healthy")
+		l.mustTell(l.apply(l.writeEditedSpec(l.spec, withK3sKeys(doc{"config": doc{"kubelet-arg": "no-such-flag=x"}}))), "rolled back", "node is healthy")
 		l.converge(l.spec)
-		l.mustBeHealthy(names(3)...)
+		l.mustBeHealthy(guestNames(3)...)
 	})
 }
 

@@ -14,13 +14,13 @@ import (
 // victims are whom kill -9 hits; each gives the function that does it at once,
 // looked up before the apply begins.
 var victims = map[string]func(l *lab, host string, a *applying) func(){
-	"controller": func(l *lab, _ string, _ *applying) func() { return l.killer(l.controllerPID("controller-1")) },
-	"agent":      func(l *lab, host string, _ *applying) func() { return l.killer(l.agentPID(host)) },
-	"driver":     func(l *lab, host string, _ *applying) func() { return l.killer(l.driverPID(host)) },
+	"controller": func(l *lab, _ string, _ *applying) func() { return l.killFunc(l.controllerPID("controller-1")) },
+	"agent":      func(l *lab, host string, _ *applying) func() { return l.killFunc(l.agentPID(host)) },
+	"driver":     func(l *lab, host string, _ *applying) func() { return l.killFunc(l.driverPID(host)) },
 	"hlctl":      func(_ *lab, _ string, a *applying) func() { return a.kill },
 }
 
-func (l *lab) killer(pid int, ok bool) func() {
+func (l *lab) killFunc(pid int, ok bool) func() {
 	l.t.Helper()
 	if !ok {
 		l.t.Fatal("it does not run, so it cannot be killed")

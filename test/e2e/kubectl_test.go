@@ -15,7 +15,7 @@ func realKubectlWorks(l *lab) {
 	t := l.t
 	kubectl, err := exec.LookPath("kubectl")
 	if err != nil {
-		lacks(t, "kubectl")
+		skipForMissing(t, "kubectl")
 	}
 
 	l.qm("pve5", "stop", "205")

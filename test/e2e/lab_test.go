@@ -92,7 +92,7 @@ func emptyLab(t *testing.T) *lab {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fmt.Fprintln(undertaker, dir)
+	fmt.Fprintln(reaper, dir)
 	l := &lab{t: t, dir: dir, config: filepath.Join(dir, "hlctl.yaml"), spec: filepath.Join(dir, "homelab.yaml")}
 	t.Cleanup(l.end)
 	return l
@@ -166,7 +166,7 @@ func (l *lab) end() {
 		l.t.Errorf("somebody came to port 8006: %s: %s", file, text)
 	}
 
-	fmt.Fprintln(undertaker, "-"+l.dir)
+	fmt.Fprintln(reaper, "-"+l.dir)
 	if l.t.Failed() && os.Getenv("HOMELAB_E2E_KEEP") != "" {
 		l.t.Logf("the lab is kept in %s", l.dir)
 		return
@@ -242,11 +242,11 @@ func runWithin(t *testing.T, limit time.Duration, enter []string, program string
 // hlctl runs hlctl against the lab.
 func (l *lab) hlctl(args ...string) result {
 	l.t.Helper()
-	return runWithin(l.t, max(commandLimit, l.patience), l.network(), "hlctl", append([]string{"--config", l.config}, args...)...)
+	return runWithin(l.t, max(commandLimit, l.patience), l.networkPrefix(), "hlctl", append([]string{"--config", l.config}, args...)...)
 }
 
-// network is what comes before a program that is to be in the lab's network.
-func (l *lab) network() []string {
+// networkPrefix is what comes before a program that is to be in the lab's network.
+func (l *lab) networkPrefix() []string {
 	if l.enter == nil {
 		return nil
 	}

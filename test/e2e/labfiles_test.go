@@ -66,7 +66,7 @@ var readOnly = map[string][]string{
 	"pveversion": {""},
 }
 
-func (c call) mutating() bool {
+func (c call) isMutating() bool {
 	verb := ""
 	if len(c.Argv) > 1 {
 		verb = c.Argv[1]
@@ -183,8 +183,8 @@ func (l *lab) hostNames() []string {
 
 var generationInMark = regexp.MustCompile(`(?::|%3A)([0-9]+)(?::|%3A)[0-9a-f]{32}`)
 
-// unique is what no two VMs may share: the name, and of a retained disk its generation too. Each host has its own templates.
-func (c conf) unique() string {
+// uniqueKey is what no two VMs may share: the name, and of a retained disk its generation too. Each host has its own templates.
+func (c conf) uniqueKey() string {
 	if strings.HasPrefix(c.name, "hl-template-") {
 		return c.name + " " + c.host
 	}
@@ -201,10 +201,10 @@ func (l *lab) mustBeClean(servers ...string) {
 	where := map[string]string{}
 	owned := map[string]string{} // host to all its configurations
 	for _, c := range l.confs() {
-		if other := where[c.unique()]; other != "" {
+		if other := where[c.uniqueKey()]; other != "" {
 			l.t.Errorf("two VMs are named %s: on %s and %s/%s", c.name, other, c.host, c.vmid)
 		}
-		where[c.unique()] = c.host + "/" + c.vmid
+		where[c.uniqueKey()] = c.host + "/" + c.vmid
 		owned[c.host] += c.text
 		if strings.Contains(c.text, "\nlock: ") || strings.HasPrefix(c.text, "lock: ") {
 			l.t.Errorf("VM %s on %s is left locked:\n%s", c.vmid, c.host, c.text)
@@ -225,7 +225,7 @@ func (l *lab) mustBeClean(servers ...string) {
 	}
 
 	var guests []string
-	for _, m := range l.settledMembers() {
+	for _, m := range l.awaitHealthyNodes() {
 		if m.Role != "server" {
 			continue
 		}
@@ -313,8 +313,8 @@ func (l *lab) walk(do func(path string, info fs.FileInfo)) {
 	}
 }
 
-// settledMembers waits until every server is a healthy etcd member with a vote, and returns all nodes.
-func (l *lab) settledMembers() (members []memberDoc) {
+// awaitHealthyNodes waits until every server is a healthy etcd member with a vote, and returns all nodes.
+func (l *lab) awaitHealthyNodes() (members []memberDoc) {
 	l.t.Helper()
 	unsettled := func(m memberDoc) bool { return m.Role == "server" && (!m.Voter || m.Learner || !m.Healthy) }
 	l.eventually("all servers are healthy etcd members", func() (bool, string) {

@@ -13,7 +13,7 @@ import (
 )
 
 func TestLabsDoNotDisturbEachOther(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	one := newLab(t, options{hosts: 1})
 	two := newLab(t, options{hosts: 1})
 	if one.net == two.net {

@@ -24,7 +24,7 @@ var wishes = []lifeEvent{
 	{"other tags", func(l *life) { l.set(l.anyGuest(), "tags", []string{l.newName("tag")}) }},
 	{"another start order", func(l *life) { l.set(l.anyGuest(), "startup", fmt.Sprint("order=", 1+l.random.IntN(9))) }},
 	{"another option", func(l *life) { l.set(l.anyGuest(), "options", doc{"cpu": l.pick("host", "x86-64-v2-AES")}) }},
-	{"a larger disk", func(l *life) { l.set(l.anyGuest(), "disk", fmt.Sprint(8192+500*l.count(), "MiB")) }},
+	{"a larger disk", func(l *life) { l.set(l.anyGuest(), "disk", fmt.Sprint(8192+500*l.nextNumber(), "MiB")) }},
 	{"a second interface, or none", func(l *life) {
 		guest := l.anyGuest()
 		l.change(func(d doc) {
@@ -35,7 +35,7 @@ var wishes = []lifeEvent{
 	}},
 	{"another address", func(l *life) {
 		guest := l.anyButServer()
-		ip := fmt.Sprintf("%s.%d/24", l.net, 22+l.count()%78)
+		ip := fmt.Sprintf("%s.%d/24", l.net, 22+l.nextNumber()%78)
 		l.set(guest, "networks", []doc{{"network": "lan", "ip": ip}})
 	}},
 	{"another cloud-init", func(l *life) {
@@ -46,8 +46,8 @@ var wishes = []lifeEvent{
 		}
 	}},
 	{"another image", func(l *life) {
-		image := bootable(l.random.Uint64(), 1<<20)
-		file := l.file(l.newName("image")+".img", string(image))
+		image := bootableImage(l.random.Uint64(), 1<<20)
+		file := l.writeSharedFile(l.newName("image")+".img", string(image))
 		guest := l.anyButServer()
 		l.change(func(d doc) {
 			at(d, "images")[guest] = doc{"url": "file:" + file, "sha256": sha256Of(image)}
@@ -70,7 +70,7 @@ var wishes = []lifeEvent{
 		name := l.newName("guest")
 		old := l.names[i]
 		l.names[i] = name
-		l.change(renaming(old, name))
+		l.change(withRenamedGuest(old, name))
 	}},
 	{"the worker is a server for a while", func(l *life) {
 		for _, role := range []string{"server", "agent"} {
@@ -79,7 +79,7 @@ var wishes = []lifeEvent{
 		}
 	}},
 	{"other labels and taints", func(l *life) {
-		guest := l.anyMember()
+		guest := l.anyNode()
 		value := l.newName("v")
 		l.change(func(d doc) {
 			merge(at(d, "guests", guest, "k3s"), doc{"labels": doc{"disk": value}, "taints": []string{"gpu=" + value + ":NoSchedule"}})
@@ -92,8 +92,8 @@ var wishes = []lifeEvent{
 	}},
 	{"another setting of k3s", func(l *life) {
 		settings := []doc{
-			{"config": doc{"kubelet-arg": []string{fmt.Sprint("max-pods=", 100+l.count())}}},
-			{"env": doc{"GOGC": fmt.Sprint(100 + l.count())}},
+			{"config": doc{"kubelet-arg": []string{fmt.Sprint("max-pods=", 100+l.nextNumber())}}},
+			{"env": doc{"GOGC": fmt.Sprint(100 + l.nextNumber())}},
 			{"registries": doc{"mirrors": doc{"docker.io": doc{"endpoint": []string{"https://" + l.newName("mirror") + ".invalid"}}}}},
 			{"snapshots": doc{"keep": 3 + l.random.IntN(5)}},
 		}
@@ -106,12 +106,12 @@ var wishes = []lifeEvent{
 	}},
 	{"another manifest", func(l *life) {
 		name := l.newName("settings")
-		file := l.file(name+".yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: "+name+", namespace: default}}\n")
+		file := l.writeSharedFile(name+".yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: "+name+", namespace: default}}\n")
 		l.change(func(d doc) { at(d, "k3s")["manifests"] = []string{file} })
 	}},
 	{"a newer k3s", func(l *life) {
-		version := fmt.Sprintf("v1.35.%d+k3s1", l.count())
-		binary := l.file("k3s-"+version, "#!hl-lab-k3s "+version+"\n")
+		version := fmt.Sprintf("v1.35.%d+k3s1", l.nextNumber())
+		binary := l.writeSharedFile("k3s-"+version, "#!hl-lab-k3s "+version+"\n")
 		l.change(func(d doc) { merge(at(d, "k3s"), doc{"version": version, "source": doc{"binary": binary}}) })
 		l.do("k3s upgrade")
 	}},
@@ -142,11 +142,11 @@ var wishes = []lifeEvent{
 	}},
 	{"a deletion", func(l *life) { l.do("guests delete %[1]s --destroy %[1]s", l.anyGuest()) }},
 	{"a member leaves", func(l *life) {
-		guest := l.anyMember()
+		guest := l.anyNode()
 		l.do("k3s remove %s", guest)
 		l.do("k3s join %s", guest)
 	}},
-	{"a member joins again", func(l *life) { l.do("k3s rejoin %s", l.anyMember()) }},
+	{"a member joins again", func(l *life) { l.do("k3s rejoin %s", l.anyNode()) }},
 	{"a host is drained", func(l *life) { l.drain(l.anyHost()) }},
 	{"a defragmentation", func(l *life) { l.do("k3s defrag") }},
 	{"a restore", func(l *life) {
@@ -171,7 +171,7 @@ var wishes = []lifeEvent{
 	{"new keys", func(l *life) {
 		l.ask("trust rotate-gossip")
 		l.ask("trust renew --root-cert %[1]s/ca.pem --root-key %[1]s/ca.key", l.path("pki"))
-		l.ask("token revoke %012x", l.count())
+		l.ask("token revoke %012x", l.nextNumber())
 	}},
 	{"a look around", func(l *life) {
 		guest := l.anyGuest()
@@ -193,7 +193,7 @@ var episodes = []lifeEvent{
 		l.change(func(d doc) {
 			at(d, "guests")[name] = doc{"host": host, "memory": "512MiB", "keep": "0", "networks": []doc{{"network": "lan", "ip": "dhcp"}}}
 		})
-		l.cause("dhcp-lease %s %s.%d", name, l.net, 120+l.count()%30)
+		l.cause("dhcp-lease %s %s.%d", name, l.net, 120+l.nextNumber()%30)
 		l.do("guests restart %s", name)
 		l.change(func(d doc) { delete(at(d, "guests"), name) })
 		l.do("guests delete %[1]s --destroy %[1]s", name)
@@ -268,27 +268,27 @@ var episodes = []lifeEvent{
 		l.edit(func(d doc) { delete(at(d, "hosts", host), "enabled") })
 	}},
 	{"etcd is full", func(l *life) { l.cause("etcd-full %s", l.anyServer()) }},
-	{"the shared address is silent", func(l *life) { l.try("vip-silent %s", l.anyServer()) }},
+	{"the shared address is silent", func(l *life) { l.tryFault("vip-silent %s", l.anyServer()) }},
 	{"an administrator migrates a VM", func(l *life) {
 		guest := l.anyButServer()
 		host := map[string]string{"pve1": "pve4", "pve4": "pve1"}[l.confOf(guest).host]
-		l.administer(guest, "shutdown")
-		l.administer(guest, "migrate", host)
+		l.runQM(guest, "shutdown")
+		l.runQM(guest, "migrate", host)
 		l.edit(func(d doc) { at(d, "guests", guest)["host"] = host })
 	}},
-	{"an administrator changes a VM", func(l *life) { l.administer(l.anyGuest(), "set", l.pick("--memory=900", "--onboot=0", "--tags=mine")) }},
+	{"an administrator changes a VM", func(l *life) { l.runQM(l.anyGuest(), "set", l.pick("--memory=900", "--onboot=0", "--tags=mine")) }},
 	{"an administrator deletes a VM", func(l *life) {
 		guest := l.anyServer()
 		l.replaced[l.slot(guest)] = true
-		l.administer(guest, "stop")
-		l.administer(guest, "destroy")
+		l.runQM(guest, "stop")
+		l.runQM(guest, "destroy")
 	}},
 	{"an administrator goes back to a snapshot", func(l *life) {
 		guest := l.anyServer() // on ZFS or LVM, it can have snapshots
-		l.administer(guest, "snapshot", "before")
+		l.runQM(guest, "snapshot", "before")
 		l.set(guest, "tags", []string{l.newName("tag")})
-		l.administer(guest, "rollback", "before")
-		l.administer(guest, "delsnapshot", "before")
+		l.runQM(guest, "rollback", "before")
+		l.runQM(guest, "delsnapshot", "before")
 	}},
 	{"an administrator restores a VM", func(l *life) {
 		guest := l.anyGuest()
@@ -302,7 +302,7 @@ var episodes = []lifeEvent{
 	{"a host is installed again", func(l *life) {
 		host := l.anyHost()
 		l.concernBoth()
-		l.lose("agent", host, l.path("hosts", host, "agent/state"), l.host(host, "var/lib/vz/snippets"))
+		l.loseDaemonState("agent", host, l.path("hosts", host, "agent/state"), l.host(host, "var/lib/vz/snippets"))
 	}},
 	{"a host is locked out, and enrols again", func(l *life) {
 		host := l.anyHost()
@@ -314,8 +314,8 @@ var episodes = []lifeEvent{
 	}},
 	{"the controller loses its store", func(l *life) {
 		l.concernBoth()
-		l.lose("controller", "controller-1", l.path("controllers/controller-1/state/store"))
-		l.awaitOnline(pves(4)...)
+		l.loseDaemonState("controller", "controller-1", l.path("controllers/controller-1/state/store"))
+		l.awaitOnline(pveNames(4)...)
 		l.apply()
 		l.trial.unapplied = true
 	}},
@@ -324,8 +324,8 @@ var episodes = []lifeEvent{
 	{"a VM that was made by hand is adopted", (*life).adoptVM},
 }
 
-// draw returns the next event: an episode, a wish, a wish during one fault or two, or a wish that a kill interrupts.
-func (l *life) draw() lifeEvent {
+// drawEvent returns the next event: an episode, a wish, a wish during one fault or two, or a wish that a kill interrupts.
+func (l *life) drawEvent() lifeEvent {
 	wish := l.anyWish()
 	one, two := mishaps[l.random.IntN(len(mishaps))], mishaps[l.random.IntN(len(mishaps))]
 	switch l.random.IntN(9) {
@@ -347,7 +347,7 @@ func (l *life) draw() lifeEvent {
 func (l *life) drawOnly(only *regexp.Regexp) lifeEvent {
 	const enough = 10_000
 	for tries := range 100 * enough {
-		e := l.draw()
+		e := l.drawEvent()
 		mayRepeat := only.String() == "" || tries > enough
 		if only.MatchString(e.name) && (mayRepeat || !l.drawn[e.name]) {
 			l.drawn[e.name] = true
@@ -365,30 +365,30 @@ func (l *life) anyWish() lifeEvent {
 
 func (l *life) pick(words ...string) string { return words[l.random.IntN(len(words))] }
 func (l *life) anyGuest() string            { return l.pick(l.names[:]...) }
-func (l *life) anyMember() string           { return l.pick(l.names[:4]...) }
+func (l *life) anyNode() string             { return l.pick(l.names[:4]...) }
 func (l *life) anyServer() string           { return l.pick(l.names[:3]...) }
 func (l *life) anyButServer() string        { return l.pick(l.names[3:]...) }
-func (l *life) anyHost() string             { return l.pick(pves(4)...) }
+func (l *life) anyHost() string             { return l.pick(pveNames(4)...) }
 
 // anyPlainHost returns a host with directory storage. The others have ZFS and LVM, and a move there can be refused.
 func (l *life) anyPlainHost() string { return l.pick("pve1", "pve4") }
 
-// count returns a higher number each time.
-func (l *life) count() int {
+// nextNumber returns a higher number each time.
+func (l *life) nextNumber() int {
 	l.counted++
 	return l.counted
 }
 
-func (l *life) newName(prefix string) string { return fmt.Sprint(prefix, "-", l.count()) }
+func (l *life) newName(prefix string) string { return fmt.Sprint(prefix, "-", l.nextNumber()) }
 
 func (l *life) hostWithoutServer(d doc) string {
-	return slices.DeleteFunc(pves(4), func(host string) bool {
+	return slices.DeleteFunc(pveNames(4), func(host string) bool {
 		return slices.ContainsFunc(l.names[:3], func(server string) bool { return at(d, "guests", server)["host"] == host })
 	})[0]
 }
 
-// file writes a file that all hosts can read.
-func (l *life) file(name, text string) string {
+// writeSharedFile writes a file that all hosts can read.
+func (l *life) writeSharedFile(name, text string) string {
 	path := filepath.Join(l.dir, "files", name)
 	mustWrite(l.t, path, text)
 	return path
@@ -396,7 +396,7 @@ func (l *life) file(name, text string) string {
 
 // edit changes the Spec. The commands that follow name the new file.
 func (l *life) edit(edit func(doc)) {
-	l.spec = l.edited(l.spec, edit)
+	l.spec = l.writeEditedSpec(l.spec, edit)
 	l.unapplied = true
 }
 
@@ -439,8 +439,8 @@ func (l *life) recreateOutdated(guest string) applied {
 	return a
 }
 
-// administer runs qm on a guest's VM. Proxmox may refuse.
-func (l *life) administer(guest, verb string, more ...string) {
+// runQM runs qm on a guest's VM. Proxmox may refuse.
+func (l *life) runQM(guest, verb string, more ...string) {
 	if r := l.qmOn(l.confOf(guest), verb, more...); r.exit != 0 {
 		l.t.Logf("qm %s of %s is refused: %.100s", verb, guest, inOneLine(r.stderr))
 	}
@@ -452,8 +452,8 @@ func (l *life) qmOn(vm conf, verb string, more ...string) result {
 	return run(l.t, "hl-lab", args...)
 }
 
-// lose kills a daemon, deletes folders, and starts the daemon again.
-func (l *life) lose(program, name string, folders ...string) {
+// loseDaemonState kills a daemon, deletes folders, and starts the daemon again.
+func (l *life) loseDaemonState(program, name string, folders ...string) {
 	l.cause("%s-kill %s", program, name)
 	l.note("rm -r %s", strings.Join(folders, " "))
 	l.remove(folders...)

@@ -36,23 +36,23 @@ var kills = []mishap{
 
 func until(fault string) mishap { return mishap{fault, fault + " off"} }
 
-// try causes a fault, which the lab may refuse.
-func (l *life) try(format string, args ...any) result {
+// tryFault causes a fault, which the lab may refuse.
+func (l *life) tryFault(format string, args ...any) result {
 	fault := fmt.Sprintf(format, args...)
 	l.note("hl-lab fault --dir %s %s", l.dir, fault)
 	return run(l.t, "hl-lab", append([]string{"fault", "--dir", l.dir}, strings.Fields(fault)...)...)
 }
 
-func (l *life) cause(format string, args ...any) { l.mustSay(l.try(format, args...), 0) }
+func (l *life) cause(format string, args ...any) { l.mustSay(l.tryFault(format, args...), 0) }
 
-// start causes a fault. It ends after longestFault, or when the returned function is called.
-func (l *life) start(t mishap, targets *strings.Replacer) (end func()) {
-	l.try("%s", targets.Replace(t.begin))
+// startFault causes a fault. It ends after longestFault, or when the returned function is called.
+func (l *life) startFault(t mishap, targets *strings.Replacer) (end func()) {
+	l.tryFault("%s", targets.Replace(t.begin))
 	mend := sync.OnceFunc(func() {
 		if t.end == "" {
 			return
 		}
-		l.try("%s", targets.Replace(t.end))
+		l.tryFault("%s", targets.Replace(t.end))
 		// The lab finds a fault of the wire by the guest's name and host, and the wish may have changed those.
 		wires, _ := filepath.Glob(l.path("hosts/*/wire"))
 		l.remove(wires...)
@@ -74,7 +74,7 @@ func (l *life) during(wish lifeEvent, faults ...mishap) {
 	hosts := l.random.Perm(4)
 	var ends []func()
 	for i, t := range faults {
-		ends = append(ends, l.start(t, strings.NewReplacer("GUEST", l.anyGuest(), "MEMBER", l.anyMember(), "HOST", pves(4)[hosts[i]])))
+		ends = append(ends, l.startFault(t, strings.NewReplacer("GUEST", l.anyGuest(), "MEMBER", l.anyNode(), "HOST", pveNames(4)[hosts[i]])))
 	}
 	wish.happen(l)
 	for _, end := range ends {
@@ -95,7 +95,7 @@ func (l *life) interrupt(t mishap, wish lifeEvent) {
 			// The run may have stopped a server on another host.
 			l.quorumMayEnd = l.quorumMayEnd || !strings.Contains(t.begin, "-kill")
 			l.controllerKilled = strings.HasPrefix(t.begin, "controller-kill")
-			end = l.start(t, strings.NewReplacer("HOST", cmp.Or(e.Host, other)))
+			end = l.startFault(t, strings.NewReplacer("HOST", cmp.Or(e.Host, other)))
 		}
 	}
 	wish.happen(l)

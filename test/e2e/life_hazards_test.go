@@ -45,7 +45,7 @@ func (l *life) crowdServers() {
 	}
 	l.migrateBeside(moved, other)
 	l.goDownWith(other.host)
-	l.offer(offers{other.host: "kernel"})
+	l.offerUpdates(offers{other.host: "kernel"})
 
 	command := l.pick("hosts reboot ", "update ") + other.host
 	plan := l.ask("%s --dry-run", command)
@@ -84,7 +84,7 @@ func (l *life) serveStorage() {
 	nas := l.names[4]
 	l.mustSucceed(l.do("guests restart %s", nas)) // a renamed guest learns its name
 	host := l.confOf(nas).host
-	user := conf{host: "pve2", vmid: fmt.Sprint(700 + l.count())}
+	user := conf{host: "pve2", vmid: fmt.Sprint(700 + l.nextNumber())}
 	storage := l.newName("tank")
 	unshare := l.shareFrom(nas, storage)
 
@@ -92,14 +92,14 @@ func (l *life) serveStorage() {
 	l.mustSay(l.qmOn(user, "start"), 0)
 	l.goDownWith(host)
 	all := offers{nas: "kernel"}
-	l.offer(all)
+	l.offerUpdates(all)
 
 	commands := []string{"update", "update " + nas, "guests restart " + nas, "hosts reboot " + host, "hosts reboot " + host + " --despite " + storage}
-	for _, command := range l.some(commands, 2) {
+	for _, command := range l.pickDistinct(commands, 2) {
 		plan := l.ask("%s --dry-run", command)
 		booted := l.watchBoots()
 		a := l.do("%s", command)
-		lost := slices.Contains(booted(), nas) || a.began("stop", nas)
+		lost := slices.Contains(booted(), nas) || a.hasBegunStep("stop", nas)
 		l.t.Logf("hlctl %s: exit %d; the NAS went down: %t", command, a.exit, lost)
 		if lost && !strings.Contains(plan.stdout, storage) {
 			l.t.Errorf("storage %s has disappeared, and the plan did not say so:\n%s\n%s", storage, plan, a)
@@ -116,7 +116,7 @@ func (l *life) serveStorage() {
 func (l *life) shareFrom(guest, storage string) (unshare func()) {
 	address := strings.Fields(l.mustSay(l.ask("guests ip %s", guest), 0).stdout)[0]
 	l.note("# %s serves the NFS storage %s", address, storage)
-	for _, host := range pves(4) {
+	for _, host := range pveNames(4) {
 		if err := os.MkdirAll(l.host(host, "mnt/pve", storage, "images"), 0o755); err != nil {
 			l.t.Fatal(err)
 		}
@@ -136,7 +136,7 @@ func (l *life) shareFrom(guest, storage string) (unshare func()) {
 func (l *life) backUpDuringUpdate() {
 	host := l.confOf(l.anyServer()).host
 	all := offers{host: "kernel"}
-	l.offer(all)
+	l.offerUpdates(all)
 	l.goDownWith(host)
 
 	trigger := l.pick("host_install/", "drain/", "stop/")
@@ -153,7 +153,7 @@ func (l *life) backUpDuringUpdate() {
 	if got := booted(); slices.Contains(got, host) {
 		l.t.Errorf("booted machines = %v, want no %v\n%v", got, host, a)
 	}
-	expect.Contains(l.t, a.told(), "a backup that is running")
+	expect.Contains(l.t, a.allText(), "a backup that is running")
 	for _, guest := range l.guestsOn(host) {
 		l.mustSay(l.qmOn(l.confOf(guest), "status"), 0, "running")
 	}

@@ -27,7 +27,7 @@ var maintenanceWishes = []lifeEvent{
 	}},
 	{"an update without a restart, and then with it", func(l *life) {
 		all := offers{l.anyHost(): "kernel", l.anyGuest(): "plain,kernel"}
-		l.offer(all)
+		l.offerUpdates(all)
 		booted := l.watchBoots()
 		l.mustWork(l.do("update --hosts --no-restart"))
 		if !l.faulty {
@@ -35,13 +35,13 @@ var maintenanceWishes = []lifeEvent{
 		}
 		l.finishUpdate(all, "update --hosts")
 	}},
-	{"a reboot of hosts", func(l *life) { l.reboot(l.some(pves(4), 1+l.random.IntN(2))...) }},
+	{"a reboot of hosts", func(l *life) { l.reboot(l.pickDistinct(pveNames(4), 1+l.random.IntN(2))...) }},
 	{"a restart of several guests", func(l *life) {
-		guests := l.some(l.names[:], 2+l.random.IntN(2))
+		guests := l.pickDistinct(l.names[:], 2+l.random.IntN(2))
 		l.supervise(guests, nil, func() {
 			a := l.mustWork(l.do("guests restart %s", strings.Join(guests, " ")))
 			for _, guest := range guests {
-				if isMember := guest != l.names[4]; isMember && !l.faulty && !a.began("drain", guest) {
+				if isMember := guest != l.names[4]; isMember && !l.faulty && !a.hasBegunStep("drain", guest) {
 					l.t.Errorf("%s was not drained: %q", guest, a.steps())
 				}
 			}
@@ -86,31 +86,31 @@ func (l *life) anyUpdates() string { return l.pick("plain", "kernel", "plain,ker
 
 func (l *life) guestOffers() offers {
 	all := offers{}
-	for _, guest := range l.some(slices.Concat(l.names[:], []string{trialServer}), 1+l.random.IntN(3)) {
+	for _, guest := range l.pickDistinct(slices.Concat(l.names[:], []string{trialServer}), 1+l.random.IntN(3)) {
 		all[guest] = l.anyUpdates()
 	}
 	return all
 }
 
-// some returns n different words.
-func (l *life) some(words []string, n int) (chosen []string) {
+// pickDistinct returns n different words.
+func (l *life) pickDistinct(words []string, n int) (chosen []string) {
 	for _, i := range l.random.Perm(len(words))[:n] {
 		chosen = append(chosen, words[i])
 	}
 	return chosen
 }
 
-// offer gives machines updates. During another fault, the lab may not find a guest.
-func (l *life) offer(all offers) {
+// offerUpdates gives machines updates. During another fault, the lab may not find a guest.
+func (l *life) offerUpdates(all offers) {
 	for _, machine := range slices.Sorted(maps.Keys(all)) {
-		if r := l.try("updates %s %s", machine, all[machine]); !l.faulty {
+		if r := l.tryFault("updates %s %s", machine, all[machine]); !l.faulty {
 			l.mustSay(r, 0)
 		}
 	}
 }
 
 func (l *life) update(all offers, command string) {
-	l.offer(all)
+	l.offerUpdates(all)
 	l.finishUpdate(all, command)
 }
 
@@ -120,7 +120,7 @@ func (l *life) finishUpdate(all offers, command string) {
 	for machine, kinds := range all {
 		switch {
 		case !strings.Contains(kinds, "kernel"):
-		case slices.Contains(pves(4), machine):
+		case slices.Contains(pveNames(4), machine):
 			must = append(must, l.goDownWith(machine)...)
 		default: // until its next boot, a renamed guest of the lab reads the offers for its old name
 			may = append(may, machine)
@@ -150,7 +150,7 @@ func (l *life) mustHaveInstalled(all offers) {
 		return !strings.Contains(status, "pending on") && !strings.Contains(status, "needs a reboot"), status
 	})
 	for _, machine := range slices.Sorted(maps.Keys(all)) {
-		if !slices.Contains(pves(4), machine) {
+		if !slices.Contains(pveNames(4), machine) {
 			l.inGuest(machine, "test ! -e /run/reboot-required")
 			if l.hasUpdates(machine) {
 				l.t.Errorf("%s still has updates", machine)
@@ -191,7 +191,7 @@ func (l *life) reboot(hosts ...string) {
 	}
 	l.supervise(machines, nil, func() {
 		a := l.mustWork(l.do("hosts reboot %s", strings.Join(hosts, " ")))
-		warns := strings.Contains(a.told(), "the Kubernetes API is unavailable")
+		warns := strings.Contains(a.allText(), "the Kubernetes API is unavailable")
 		if pauses := slices.Contains(machines, trialServer); warns != pauses && !l.faulty {
 			l.t.Errorf("a cluster pauses: %t; the plan says so: %t\n%s", pauses, warns, a)
 		}
@@ -201,7 +201,7 @@ func (l *life) reboot(hosts ...string) {
 func (l *life) switchOffAndOn() {
 	l.quorumMayEnd = true
 	var running []string
-	for _, host := range pves(4) {
+	for _, host := range pveNames(4) {
 		running = append(running, l.guestsOn(host)...)
 	}
 	running = slices.DeleteFunc(running, func(name string) bool { return name == trialServer })
@@ -220,10 +220,10 @@ func (l *life) switchOffAndOn() {
 
 // refuseUpdate wants an obstacle on one host to leave all machines as they are.
 func (l *life) refuseUpdate(obstacle mishap, reason string) {
-	hosts := l.some(pves(4), 2)
+	hosts := l.pickDistinct(pveNames(4), 2)
 	guest := l.anyGuest()
 	all := offers{hosts[0]: "kernel", hosts[1]: "plain", guest: "plain"}
-	l.offer(all)
+	l.offerUpdates(all)
 	l.cause("%s", strings.ReplaceAll(obstacle.begin, "HOST", hosts[0]))
 	l.mustRefuse(reason, "update --hosts")
 	l.cause("%s", strings.ReplaceAll(obstacle.end, "HOST", hosts[0]))
@@ -232,9 +232,9 @@ func (l *life) refuseUpdate(obstacle mishap, reason string) {
 
 // missRepository wants an update to say that a host gets no packages.
 func (l *life) missRepository() {
-	host := l.some(pves(4), 1)[0]
+	host := l.pickDistinct(pveNames(4), 1)[0]
 	l.cause("repo-missing %s", host)
-	if a := l.do("update %s", host); !strings.Contains(a.told(), "no repository offers") {
+	if a := l.do("update %s", host); !strings.Contains(a.allText(), "no repository offers") {
 		l.t.Errorf("nothing names the repository\n%s", a)
 	}
 	l.cause("repo-missing %s off", host)
@@ -251,7 +251,7 @@ func (l *life) mustRefuse(reason, command string) {
 	if got := a.steps(); len(got) > 0 {
 		l.t.Errorf("hlctl %s: steps = %v, want none\n%v", command, got, a)
 	}
-	if got := a.told() + a.stderr; !strings.Contains(got, reason) {
+	if got := a.allText() + a.stderr; !strings.Contains(got, reason) {
 		l.t.Errorf("hlctl %s: output = %q, want it to contain %q\n%v", command, got, reason, a)
 	}
 	l.mustHaveBooted(booted(), nil, nil)
@@ -264,13 +264,13 @@ func (l *life) failUpdate() {
 	for _, guest := range []string{first, server} { // a renamed guest learns its name
 		l.mustSucceed(l.do("guests restart %s", guest))
 	}
-	l.offer(offers{first: "kernel,fails", server: "kernel"})
+	l.offerUpdates(offers{first: "kernel,fails", server: "kernel"})
 	booted := l.watchBoots()
 	a := l.do("update")
 	if a.exit == 0 {
 		l.t.Errorf("exit code = 0, want a failure\n%v", a)
 	}
-	if !a.began("install", first) {
+	if !a.hasBegunStep("install", first) {
 		l.t.Errorf("steps = %q, want an installation on %s", a.steps(), first)
 	}
 	if !l.hasUpdates(server) {
@@ -284,7 +284,7 @@ func (l *life) failUpdate() {
 func (l *life) lackModule() {
 	host := l.anyHost()
 	all := offers{host: "kernel"}
-	l.offer(all)
+	l.offerUpdates(all)
 	l.cause("dkms-fails %s", host)
 	booted := l.watchBoots()
 	a := l.do("update %s", host)
@@ -300,13 +300,13 @@ func (l *life) lackModule() {
 
 // rebootSlowly wants the second host to stay on while the first is not back.
 func (l *life) rebootSlowly() {
-	hosts := slices.Sorted(slices.Values(l.some(pves(4), 2)))
+	hosts := slices.Sorted(slices.Values(l.pickDistinct(pveNames(4), 2)))
 	l.cause("no-return %s", hosts[0])
 	booted := l.watchBoots()
 	end := func() {}
 	l.onStep = func(e eventDoc) {
 		if strings.HasPrefix(e.Step, "reboot/") && e.Host == hosts[0] {
-			end = l.start(mishap{"no-return HOST", "host-on HOST"}, strings.NewReplacer("HOST", hosts[0]))
+			end = l.startFault(mishap{"no-return HOST", "host-on HOST"}, strings.NewReplacer("HOST", hosts[0]))
 		}
 	}
 	l.reboot(hosts...)
@@ -320,7 +320,7 @@ func (l *life) rebootSlowly() {
 // failVerify wants the first of two guests to fail the health checks between nodes, also for the next command. Then the
 // cause is removed, and the product's advice must make the checks pass.
 func (l *life) failVerify() {
-	guests := l.some(l.names[:4], 2)
+	guests := l.pickDistinct(l.names[:4], 2)
 	l.change(func(d doc) {
 		for _, guest := range guests {
 			at(d, "guests", guest)["verify"] = []string{"test ! -e /root/broken"}
@@ -353,7 +353,7 @@ func (l *life) failVerify() {
 
 func (l *life) awaitProblem(id string) {
 	l.eventually("status names "+id, func() (bool, string) {
-		roots := l.roots()
+		roots := l.rootProblems()
 		return slices.ContainsFunc(roots, func(p problemDoc) bool { return p.ID == id }), fmt.Sprintf("%+v", roots)
 	})
 }
@@ -370,8 +370,8 @@ func (l *life) mustSucceed(a applied) {
 	a.mustExit(l.t, 0)
 }
 
-// began reports whether a step of a guest has started.
-func (a applied) began(action, guest string) bool {
+// hasBegunStep reports whether a step of a guest has started.
+func (a applied) hasBegunStep(action, guest string) bool {
 	return slices.ContainsFunc(a.events, func(e eventDoc) bool {
 		return e.Kind == "step-started" && e.Guest == guest && strings.HasPrefix(e.Step, action+"/")
 	})

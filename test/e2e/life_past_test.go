@@ -27,7 +27,7 @@ func (l *life) recoverOlderBackup() {
 	wish.happen(l)
 	l.settle()
 	l.recoverController("--from " + files[0])
-	l.awaitOnline(pves(4)...)
+	l.awaitOnline(pveNames(4)...)
 	l.unapplied = true
 	l.trial.unapplied = true
 }
@@ -38,7 +38,7 @@ func (l *life) adoptVM() {
 	vm := conf{host: "pve1", vmid: fmt.Sprint(700 + l.counted), name: name}
 	mustWrite(l.t, l.host(vm.host, "var/lib/vz/snippets", name+".yaml"), byHand)
 	image := "/var/lib/vz/" + name + ".raw"
-	mustWrite(l.t, l.host(vm.host, image), string(bootable(l.random.Uint64(), 1<<20)))
+	mustWrite(l.t, l.host(vm.host, image), string(bootableImage(l.random.Uint64(), 1<<20)))
 
 	l.mustSay(l.qmOn(vm, "create", "--name", name, "--memory", "512", "--agent", "enabled=1", "--onboot", "1", "--boot", "order=scsi0",
 		"--scsi0", "local:0,import-from="+image, "--scsi30", "local:cloudinit", "--net0", "virtio,bridge=vmbr0"+l.vlanTag,
@@ -63,7 +63,7 @@ func (l *life) adoptVM() {
 	l.settle()
 	l.mustAnswer(name, "sudo cat /root/marker", "family")
 
-	l.administer(name, "set", "--protection", "0")
+	l.runQM(name, "set", "--protection", "0")
 	l.do("guests delete %[1]s --destroy %[1]s", name)
 	l.edit(func(d doc) { delete(at(d, "guests"), name) })
 }

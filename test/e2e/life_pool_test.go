@@ -64,7 +64,7 @@ func (l *life) otherCount() {
 // replaceHost has the guests of a dead host created elsewhere. Then the host comes back, and loses its old VMs as the
 // plan advises.
 func (l *life) replaceHost() {
-	host := l.pick(slices.DeleteFunc(pves(4), func(host string) bool { return host == l.trialHost() })...) // the trial would be lost
+	host := l.pick(slices.DeleteFunc(pveNames(4), func(host string) bool { return host == l.trialHost() })...) // the trial would be lost
 	old := slices.DeleteFunc(l.confs(), func(vm conf) bool {
 		return vm.host != host || l.slot(vm.name) < 0 && !slices.Contains(l.pool.names(), vm.name)
 	})

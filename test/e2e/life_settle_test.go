@@ -37,7 +37,7 @@ func (l *life) settle() (typed int) {
 		screens := fmt.Sprintf("\nplan: exit %d, %+v%s\nthe last command: %s", plan.exit, notesOf(plan), plan.stderr, last)
 		if json.Unmarshal([]byte(answer.stdout), &status) == nil && !status.goesOn() { // otherwise the controller starts, or continues
 			screens = fmt.Sprintf("\nproblems: %+v%s", status.Problems, screens)
-			if command, ofStatus := l.choose(status, plan, name, unapplied); command != "" {
+			if command, ofStatus := l.nextCommand(status, plan, name, unapplied); command != "" {
 				if l.controllerKilled && strings.Contains(command, "k3s restore") {
 					l.t.Errorf("the restore did not go on by itself:%s", screens)
 				}
@@ -91,9 +91,9 @@ func notesOf(plan result) []noteDoc {
 	return slices.DeleteFunc(doc.Notes, func(n noteDoc) bool { return n.Kind == "unchanged" })
 }
 
-// choose returns the arguments of the next command, or "" while there is something to wait for. An edit of the Spec comes
+// nextCommand returns the arguments of the next command, or "" while there is something to wait for. An edit of the Spec comes
 // first, because status does not know it. Then comes the first fix from status, and last the plan of the Spec with the name.
-func (l *life) choose(status statusDoc, plan result, name string, unapplied bool) (command string, ofStatus bool) {
+func (l *life) nextCommand(status statusDoc, plan result, name string, unapplied bool) (command string, ofStatus bool) {
 	apply := "--spec " + name + " apply"
 	switch {
 	case strings.HasPrefix(l.unfinished, "k3s restore"): // status cannot know which snapshot was meant
@@ -125,16 +125,16 @@ func (l *life) choose(status statusDoc, plan result, name string, unapplied bool
 
 // firstOf returns the first command among the ways that changes something, unless a wait comes before it. A long wait is for a
 // host's boot, which the lab ends at once.
-func (l *life) firstOf(ways []wayDoc) (command string, waits bool) {
+func (l *life) firstOf(ways []fixDoc) (command string, waits bool) {
 	for _, w := range ways {
 		switch {
 		case w.Kind == "wait" && time.Until(w.Until) > longestWait:
-			for _, host := range pves(4) {
+			for _, host := range pveNames(4) {
 				l.cause("host-on %s 20m", host)
 			}
 		case w.Kind == "wait":
 			return "", true
-		case w.changes():
+		case w.isMutating():
 			return strings.Join(w.Args, " "), false
 		}
 	}

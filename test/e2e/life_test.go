@@ -90,7 +90,7 @@ func TestLifeOfRandomEventsLosesNothing(t *testing.T) {
 		}
 
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
-			begin(t)
+			runInParallel(t)
 			l := newLife(t, seed)
 			t.Cleanup(func() {
 				if t.Failed() {
@@ -98,7 +98,7 @@ func TestLifeOfRandomEventsLosesNothing(t *testing.T) {
 				}
 			})
 			for i := 1; i <= count && !t.Failed(); i++ {
-				l.happen(i, l.drawOnly(only))
+				l.runEvent(i, l.drawOnly(only))
 			}
 		})
 	}
@@ -121,7 +121,7 @@ func newLife(t *testing.T, seed uint64) *life {
 	l.patience = 2 * settleLimit // the shutdown of a hung guest alone takes three minutes
 	l.note("hl-lab up --dir %s --hosts 4 --learner-tick 500ms --detach %s", l.dir, strings.Join(flags, " "))
 
-	l.spec = l.hasty(l.spec, func(d doc) {
+	l.spec = l.withShortTimeouts(l.spec, func(d doc) {
 		data := []doc{{"slot": "scsi1", "storage": "disks", "size": "1GiB"}}
 		at(d, "defaults")["memory"] = "1GiB"
 		at(d, "defaults", "timeouts")["unwellAfter"] = "4s"
@@ -167,14 +167,14 @@ func (l *life) etcdOf(server string) *etcd {
 // markCluster connects to the servers of a new cluster, and writes the marker into it.
 func (l *life) markCluster() {
 	cluster := l.etcdOf(l.names[0])
-	l.servers = []*clientv3.Client{cluster.through(1), cluster.through(2), cluster.through(3)}
+	l.servers = []*clientv3.Client{cluster.clientFor(1), cluster.clientFor(2), cluster.clientFor(3)}
 	if _, err := l.servers[0].Put(l.t.Context(), "/test/marker", "family"); err != nil {
 		l.t.Fatal(err)
 	}
 }
 
-// happen lets one event happen, follows the product's advice, and checks what is left.
-func (l *life) happen(number int, e lifeEvent) {
+// runEvent lets one event happen, follows the product's advice, and checks what is left.
+func (l *life) runEvent(number int, e lifeEvent) {
 	began := time.Now()
 	l.note("# %d: %s", number, e.name)
 	l.quorumMayEnd = false
@@ -239,7 +239,7 @@ func (l *life) do(format string, args ...any) applied {
 func (l *life) isWell() bool {
 	guests := l.guests()
 	return !slices.ContainsFunc(append(l.pool.names(), l.names[:]...), func(name string) bool { return guests[name].Health != "healthy" }) &&
-		!slices.ContainsFunc(l.roots(), problemDoc.needsPerson)
+		!slices.ContainsFunc(l.rootProblems(), problemDoc.needsPerson)
 }
 
 func (l *life) checkMarkers() {

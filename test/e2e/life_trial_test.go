@@ -72,7 +72,7 @@ var trialWishes = []lifeEvent{
 	})},
 	{"the trial's only server is recreated", onTrial(func(l *life) {
 		a := l.mustWork(l.do("guests recreate %[1]s --destroy %[1]s --spec %[2]s", trialServer, trialSpec))
-		if !l.faulty && !a.began("destroy", trialServer) {
+		if !l.faulty && !a.hasBegunStep("destroy", trialServer) {
 			l.t.Errorf("it keeps its disk:\n%s", a)
 		}
 		l.whenSettled(func() {
@@ -112,7 +112,7 @@ func (l *life) beginTrial() {
 }
 
 func (l *life) changeTrial(edit func(doc)) {
-	l.trial.file = l.edited(l.trial.file, edit)
+	l.trial.file = l.writeEditedSpec(l.trial.file, edit)
 	l.trial.unapplied = true
 	l.applyTrial()
 }
@@ -168,7 +168,7 @@ func (l *life) markTrial() {
 
 func (l *life) trialEtcd() *clientv3.Client {
 	address := netip.MustParseAddr(strings.TrimSpace(l.mustSay(l.hlctl("guests", "ip", trialServer), 0).stdout))
-	return l.etcdOf(trialServer).through(int(address.As4()[3]) - 100)
+	return l.etcdOf(trialServer).clientFor(int(address.As4()[3]) - 100)
 }
 
 func (l *life) possessions() map[string]possessions {

@@ -96,7 +96,7 @@ func (m *machine) answerAt(guest int) {
 		fmt.Sprintf("local %s.%d/31 dev vmbr0", siteNet, guest&^1),
 		fmt.Sprintf("%s.%d/32 dev vmbr0 table local", siteNet, guest^1),
 	} {
-		m.root("ip route add " + route)
+		m.mustRunAsRoot("ip route add " + route)
 	}
 }
 
@@ -146,7 +146,7 @@ func (m *machine) powerOff() {
 	if out, err := m.s.inside("ip", "link", "set", m.name, "down").CombinedOutput(); err != nil {
 		m.s.t.Fatalf("ip link: %v\n%s", err, out)
 	}
-	for _, group := range groups(m.s.top) {
+	for _, group := range controlGroups(m.s.top) {
 		text, _ := os.ReadFile(filepath.Join(group, m.name, "payload", "init.scope", "cgroup.procs"))
 		for pid := range strings.FieldsSeq(string(text)) {
 			n, err := strconv.Atoi(pid)
@@ -190,8 +190,8 @@ func (m *machine) try(command string) (string, bool) {
 	return strings.TrimSpace(string(out)), err == nil
 }
 
-// root runs a command of root's, which must succeed; stdin is what it reads.
-func (m *machine) root(command string, stdin ...string) string {
+// mustRunAsRoot runs a command of root's, which must succeed; stdin is what it reads.
+func (m *machine) mustRunAsRoot(command string, stdin ...string) string {
 	m.s.t.Helper()
 	cmd := m.shell(command)
 	cmd.Stdin = strings.NewReader(strings.Join(stdin, ""))
@@ -215,5 +215,5 @@ func (m *machine) copy(from, to string) {
 // journal is what the units' journal holds of a unit.
 func (m *machine) journal(unit string) string {
 	m.s.t.Helper()
-	return m.root("journalctl --sync && journalctl --no-pager -o cat -u " + unit)
+	return m.mustRunAsRoot("journalctl --sync && journalctl --no-pager -o cat -u " + unit)
 }

@@ -21,17 +21,17 @@ import (
 // bin is the folder of the programs under test.
 var bin string
 
-// undertaker takes the folders of labs, one a line, and ends what is left of
+// reaper takes the folders of labs, one a line, and ends what is left of
 // them when the tests are gone, however they went: a timeout or Ctrl-C runs no
 // cleanup.
-var undertaker io.Writer
+var reaper io.Writer
 
-// undertakerVar makes the test binary the undertaker; it holds bin.
-const undertakerVar = "HOMELAB_E2E_UNDERTAKER"
+// reaperVar makes the test binary the undertaker; it holds bin.
+const reaperVar = "HOMELAB_E2E_UNDERTAKER"
 
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(undertakerVar); dir != "" {
-		bury(dir, os.Args[1])
+	if dir := os.Getenv(reaperVar); dir != "" {
+		stopLeftoverLabs(dir, os.Args[1])
 		return
 	}
 	// These tests wait more than they compute. -parallel overrides this.
@@ -46,8 +46,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// begin runs a test beside others.
-func begin(t *testing.T) { t.Parallel() }
+// runInParallel runs a test beside others.
+func runInParallel(t *testing.T) { t.Parallel() }
 
 // sweepsAll is true in the release check, which tries every case where CI tries a sample.
 func sweepsAll() bool { return os.Getenv("SWEEP") == "all" }
@@ -67,8 +67,8 @@ func sample[T any](all []T, n int) (some []T) {
 	return some
 }
 
-// lacks skips a test that needs what is not on this machine. In CI, that is a failure.
-func lacks(t *testing.T, what string) {
+// skipForMissing skips a test that needs what is not on this machine. In CI, that is a failure.
+func skipForMissing(t *testing.T, what string) {
 	t.Helper()
 	t.Skipf("there is no %s on this machine; make test-deps installs it", what)
 }
@@ -104,7 +104,7 @@ func prepare() error {
 	}
 
 	cmd := exec.Command(self, tmp)
-	cmd.Env = append(os.Environ(), undertakerVar+"="+bin)
+	cmd.Env = append(os.Environ(), reaperVar+"="+bin)
 	// A session of its own: Ctrl-C is not meant for it. Its output is not ours:
 	// go test would wait for it.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -112,13 +112,13 @@ func prepare() error {
 	if err != nil {
 		return err
 	}
-	undertaker = in
+	reaper = in
 	return cmd.Start()
 }
 
-// bury ends the labs whose folders were told and not taken back ("-" before
+// stopLeftoverLabs ends the labs whose folders were told and not taken back ("-" before
 // the folder), and removes the tests' temporary folder, once the tests are gone.
-func bury(bin, tmp string) {
+func stopLeftoverLabs(bin, tmp string) {
 	left := map[string]bool{}
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
@@ -129,7 +129,7 @@ func bury(bin, tmp string) {
 		}
 	}
 	for dir := range left {
-		buryGroups(nil, dir)
+		removeControlGroups(nil, dir)
 		_ = exec.Command(filepath.Join(bin, "hl-lab"), "down", "--dir", dir).Run() // there is nobody left to tell
 	}
 	if os.Getenv("HOMELAB_E2E_KEEP") == "" {

@@ -13,7 +13,7 @@ import (
 
 // The cluster is created without flannel and behind a proxy.
 func TestManifestsFollowTheSpec(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 1})
 	mustWrite(t, l.path("first.yaml"), "apiVersion: v1\nkind: Namespace\nmetadata: {name: first}\n")
 	l.applyChanges(withK3sKeys(doc{
@@ -114,7 +114,7 @@ func manifestsBringTheCNI(l *lab) {
 		"---\napiVersion: apps/v1\nkind: DaemonSet\nmetadata: {name: cilium, namespace: kube-system}\n"
 	expect.NoError(l.t, "os.WriteFile", os.WriteFile(bundle, []byte(text), 0o600))
 
-	l.mustApply(l.edited(l.spec, func(d doc) { at(d, "k3s")["manifests"] = []string{l.path("apps"), bundle} }), 0)
+	l.mustApply(l.writeEditedSpec(l.spec, func(d doc) { at(d, "k3s")["manifests"] = []string{l.path("apps"), bundle} }), 0)
 	l.eventually("the Node is Ready", func() (bool, string) {
 		r := l.hlctl("status")
 		return !strings.Contains(r.stdout, "CNI"), r.String()

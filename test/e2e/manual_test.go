@@ -143,7 +143,7 @@ func (r *reader) typeAndSee(command, promised string) {
 
 // docs/developers/lab.md from top to bottom. Its last apply is partial, because a host is off.
 func TestManualOfTheLabWorks(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{hosts: 5})
 	r := newReader(l)
 
@@ -174,7 +174,7 @@ func TestManualOfTheLabWorks(t *testing.T) {
 // Every other command of the README and the reference is typed in a lab. One that changes VMs runs up to its question,
 // so that it does not spoil the next. The test of the guide carries its commands out.
 func TestManualCommandsWork(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{hosts: 4, more: realNodeGrace})
 
 	l.stage("the page of the selftest", selftestPageWorks)
@@ -184,7 +184,7 @@ func TestManualCommandsWork(t *testing.T) {
 func referenceCommandsWork(l *lab) {
 	t := l.t
 	r := newReader(l)
-	r.furnish()
+	r.prepareExamples()
 
 	// What the examples name, and what it is in this lab.
 	here := strings.NewReplacer(
@@ -254,12 +254,12 @@ func (l *lab) notificationReceiver() string {
 	return receiver.Listener.Addr().String() + "/topic?scheme=http"
 }
 
-// furnish gives the lab what the examples speak of.
-func (r *reader) furnish() {
+// prepareExamples gives the lab what the examples speak of.
+func (r *reader) prepareExamples() {
 	l := r.l
 	l.configure("controller", "controller-1", fmt.Sprintf("web: {address: '%s.201:8480'}\nnotify: {urls: ['ntfy://%s']}", l.net, l.notificationReceiver()))
 	l.awaitOnline(l.hostNames()...)
-	spec := l.edited(l.spec, func(d doc) {
+	spec := l.writeEditedSpec(l.spec, func(d doc) {
 		for _, name := range []string{"k3s-5", "media", "backup", "web"} {
 			at(d, "guests")[name] = doc{"host": "pve2", "networks": []string{"lan"}, "memory": "1GiB"}
 		}
@@ -267,7 +267,7 @@ func (r *reader) furnish() {
 	})
 	l.mustApply(spec, 0)
 	l.qm("pve2", "create", "117", "--name", "nas", "--scsi0", "local:4", "--net0", "virtio,bridge=vmbr0")
-	spec = l.edited(spec, func(d doc) { delete(at(d, "guests"), "k3s-5") })
+	spec = l.writeEditedSpec(spec, func(d doc) { delete(at(d, "guests"), "k3s-5") })
 	r.must(`cp ` + spec + ` applied.yaml; cp applied.yaml homelab.yaml; echo uptime >script.sh
 hlctl apply -f homelab.yaml --yes; hlctl k3s snapshot --name before-cleanup --yes; hlctl guests recreate web --yes --destroy web
 value() { printf '#!/bin/sh\nhlctl %s -o json | sed -n "s/.*\\"%s\\": \\"\\(.*\\)\\".*/\\1/p" | tail -1\n' "$2" "$3" >path/$1; chmod +x path/$1; }

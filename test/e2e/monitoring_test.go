@@ -30,8 +30,8 @@ func (l *lab) configure(role, name, line string) {
 	l.fault(role+"-start", name)
 }
 
-// measured lets the controller and all agents of a lab be scraped, and returns the scrape_configs.
-func (l *lab) measured() string {
+// enableScraping lets the controller and all agents of a lab be scraped, and returns the scrape_configs.
+func (l *lab) enableScraping() string {
 	l.t.Helper()
 	token := l.path("scrape.token")
 	if err := os.WriteFile(token, []byte("a-token-of-the-lab-only\n"), 0o600); err != nil {
@@ -57,8 +57,8 @@ func (l *lab) measured() string {
 // prometheus is a running one, by its address.
 type prometheus string
 
-// ask calls its API, and decodes the data of the answer.
-func (p prometheus) ask(t *testing.T, path string, data any) error {
+// callAPI calls its API, and decodes the data of the answer.
+func (p prometheus) callAPI(t *testing.T, path string, data any) error {
 	t.Helper()
 	resp, err := http.Get("http://" + string(p) + "/api/v1/" + path)
 	if err != nil {
@@ -75,8 +75,8 @@ func (p prometheus) ask(t *testing.T, path string, data any) error {
 	return nil
 }
 
-// firing are the alerts that fire, with their summaries.
-func (p prometheus) firing(t *testing.T) (names []string) {
+// firingAlerts are the alerts that fire, with their summaries.
+func (p prometheus) firingAlerts(t *testing.T) (names []string) {
 	t.Helper()
 	var got struct {
 		Alerts []struct {
@@ -84,7 +84,7 @@ func (p prometheus) firing(t *testing.T) (names []string) {
 			Labels, Annotations map[string]string
 		}
 	}
-	if err := p.ask(t, "alerts", &got); err != nil {
+	if err := p.callAPI(t, "alerts", &got); err != nil {
 		t.Fatal(err)
 	}
 	for _, a := range got.Alerts {
@@ -95,8 +95,8 @@ func (p prometheus) firing(t *testing.T) (names []string) {
 	return names
 }
 
-// watched starts Debian's Prometheus on the lab, with our rules and no patience.
-func (l *lab) watched(program, jobs string) prometheus {
+// startPrometheus starts Debian's Prometheus on the lab, with our rules and no patience.
+func (l *lab) startPrometheus(program, jobs string) prometheus {
 	l.t.Helper()
 	rules, err := os.ReadFile("../../deploy/monitoring/homelab.rules.yml")
 	if err != nil {
@@ -118,7 +118,7 @@ func (l *lab) watched(program, jobs string) prometheus {
 		var got struct {
 			ActiveTargets []struct{ Health, ScrapeURL, LastError string }
 		}
-		if err := p.ask(l.t, "targets", &got); err != nil {
+		if err := p.callAPI(l.t, "targets", &got); err != nil {
 			return false, err.Error()
 		}
 		for _, target := range got.ActiveTargets {
@@ -159,7 +159,7 @@ func (n *ntfyTopic) awaitOnce(l *lab, texts ...string) {
 
 func TestMonitoringReportsACrashAndItsRepair(t *testing.T) {
 	program := needsProgram(t, "prometheus")
-	begin(t)
+	runInParallel(t)
 	topic := new(ntfyTopic)
 	mux := http.NewServeMux()
 	mux.Handle("/my-topic", topic)
@@ -169,11 +169,11 @@ func TestMonitoringReportsACrashAndItsRepair(t *testing.T) {
 	l := newLab(t, options{hosts: 2})
 	password := rand.Text()
 	l.configure("controller", "controller-1", fmt.Sprintf(`notify: {urls: ["ntfy://homelab:%s@%s/my-topic?scheme=http"]}`, password, receiver.Listener.Addr()))
-	jobs := l.measured()
+	jobs := l.enableScraping()
 
 	l.stage("a trace follows the apply to qm", func(l *lab) { applyIsTraced(l, mux, receiver.URL) })
 	l.stage("a crash raises an alert and a notification", func(l *lab) {
-		p := l.watched(program, jobs)
+		p := l.startPrometheus(program, jobs)
 		crashIsReported(l, p, topic)
 		grafanaQueriesFindSeries(l, p)
 	})
@@ -190,22 +190,22 @@ func crashIsReported(l *lab, p prometheus, topic *ntfyTopic) {
 	t := l.t
 	l.eventually("no alert", func() (bool, string) {
 		var seen struct{ Result []any }
-		err := p.ask(t, "query?query="+url.QueryEscape(`homelab_guest_health{health="healthy"} == 1`), &seen)
-		firing := p.firing(t)
+		err := p.callAPI(t, "query?query="+url.QueryEscape(`homelab_guest_health{health="healthy"} == 1`), &seen)
+		firing := p.firingAlerts(t)
 		return err == nil && len(seen.Result) == 2 && len(firing) == 0, fmt.Sprint(err, seen, firing)
 	})
 
 	l.fault("guest-crash", "k3s-2")
 	const want = "HomelabGuestUnhealthy: Guest k3s-2 on pve2 is unhealthy"
 	l.eventually(want, func() (bool, string) {
-		firing := strings.Join(p.firing(t), "; ")
+		firing := strings.Join(p.firingAlerts(t), "; ")
 		return strings.Contains(firing, want), firing
 	})
 	topic.awaitOnce(l, "k3s-2 is stopped: crashed")
 
 	l.mustApply(l.spec, 0)
 	l.eventually("the alert ends", func() (bool, string) {
-		firing := strings.Join(p.firing(t), "; ")
+		firing := strings.Join(p.firingAlerts(t), "; ")
 		return firing == "", firing
 	})
 }
@@ -231,7 +231,7 @@ func grafanaQueriesFindSeries(l *lab, p prometheus) {
 			query := strings.NewReplacer("$__rate_interval", "5m").Replace(target.Expr)
 			l.eventually("a series for "+panel.Title, func() (bool, string) {
 				var found struct{ Result []any }
-				err := p.ask(t, "query?query="+url.QueryEscape(query), &found)
+				err := p.callAPI(t, "query?query="+url.QueryEscape(query), &found)
 				return len(found.Result) > 0, fmt.Sprint(query, " ", err)
 			})
 		}

@@ -12,11 +12,11 @@ import (
 
 // A data disk is formatted once, and keeps its files through all that happens to its guest. k3s never runs without it.
 func TestMountOfADataDiskPrecedesK3s(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
 	const guest = "k3s-2"
 	with := func(disks ...doc) string {
-		return l.hasty(l.spec, func(d doc) { at(d, "guests", guest)["dataDisks"] = disks })
+		return l.withShortTimeouts(l.spec, func(d doc) { at(d, "guests", guest)["dataDisks"] = disks })
 	}
 	longhorn := doc{"slot": "scsi1", "size": "1GiB", "mount": "/var/lib/longhorn"}
 	photos := doc{"slot": "scsi2", "size": "1GiB", "mount": "/srv/photos"}
@@ -51,7 +51,7 @@ func TestMountOfADataDiskPrecedesK3s(t *testing.T) {
 
 	write("ext4")
 	l.mustApply(spec, 0)
-	l.mustBeHealthy(names(2)...)
+	l.mustBeHealthy(guestNames(2)...)
 
 	// One disk leaves, and the other one gets another folder.
 	photos["mount"] = "/srv/family"

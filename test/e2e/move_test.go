@@ -14,7 +14,7 @@ import (
 )
 
 func TestMoveKeepsAGuestsDisks(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{})
 	l.fault("other-cpu", "pve2")
 	l.changeSpec(withoutCluster)
@@ -28,7 +28,7 @@ func TestMoveKeepsAGuestsDisks(t *testing.T) {
 // administrator moves a VM, and at last nothing is left.
 func moveLinkedClones(l *lab) {
 	on := func(host string) string {
-		return l.hasty(l.spec, sameStorage, func(d doc) {
+		return l.withShortTimeouts(l.spec, sameStorage, func(d doc) {
 			d["guests"] = doc{
 				"db":  doc{"host": host, "vmid": 201, "networks": []string{"lan"}, "dataDisks": []doc{{"slot": "scsi1", "storage": "disks", "size": "1GiB"}}},
 				"web": doc{"host": host, "vmid": 202, "networks": []string{"lan"}, "options": doc{"cpu": "x86-64-v2-AES"}},
@@ -73,14 +73,14 @@ func moveLinkedClones(l *lab) {
 
 	l.qm("pve1", "stop", "202")
 	l.qm("pve1", "start", "202")
-	apart := l.edited(on("pve2"), func(d doc) { at(d, "guests", "web")["host"] = "pve1" })
+	apart := l.writeEditedSpec(on("pve2"), func(d doc) { at(d, "guests", "web")["host"] = "pve1" })
 	l.converge(apart)
 
 	l.mustDo(0, "guests", "recreate", "web", "--destroy", "web")
 	l.mustDo(0, "guests", "undo", "web") // its old disk has a host key from another host
 	l.mustChangeNothing(apart)
 
-	l.mustApply(l.edited(apart, func(d doc) { delete(at(d, "guests"), "db") }), 0)
+	l.mustApply(l.writeEditedSpec(apart, func(d doc) { delete(at(d, "guests"), "db") }), 0)
 	l.mustDo(0, "guests", "delete", "db", "--confirm", "db")
 	l.qm("pve1", "migrate", "202", "pve2", "--online", "--with-local-disks")
 	l.mustTearDown()
@@ -97,7 +97,7 @@ func moveLinkedClones(l *lab) {
 // Without lvs the plan knows nothing of the pool, so only the trial stands between the guest and its destruction.
 func moveFromABrokenPool(l *lab) {
 	on := func(host string) string {
-		return l.hasty(l.spec, func(d doc) {
+		return l.withShortTimeouts(l.spec, func(d doc) {
 			d["guests"] = doc{"db": doc{"host": host, "vmid": 201, "networks": []string{"lan"}}}
 		})
 	}

@@ -15,23 +15,23 @@ import (
 
 // Every guest has the policy recreate, and none may be recreated.
 func TestOutageDestroysNothing(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{})
 	l.applyChanges(withDataDisks("k3s-1"))
 	l.writeData("k3s-1")
 	cluster := l.openEtcd("k3s-1")
-	uids := cluster.nodeUIDs(cluster.through(2))
-	members := l.settledMembers()
-	vms := l.still(names(3)...)
+	uids := cluster.nodeUIDs(cluster.clientFor(2))
+	members := l.awaitHealthyNodes()
+	vms := l.guestFingerprints(guestNames(3)...)
 
 	l.stage("the API is down, and then the quorum is lost", outageOfTheCluster)
 	l.stage("a host reboots", outageOfAHost)
 	l.stage("all hosts lose power", outageOfAllHosts)
 
-	l.mustBeStill(vms, names(3)...)
-	l.mustBeClean(names(3)...)
-	expect.DeepEqual(t, "etcd members", l.settledMembers(), members)
-	expect.DeepEqual(t, "Node UIDs", cluster.nodeUIDs(cluster.through(2)), uids)
+	l.mustBeStill(vms, guestNames(3)...)
+	l.mustBeClean(guestNames(3)...)
+	expect.DeepEqual(t, "etcd members", l.awaitHealthyNodes(), members)
+	expect.DeepEqual(t, "Node UIDs", cluster.nodeUIDs(cluster.clientFor(2)), uids)
 }
 
 func outageOfAHost(l *lab) {
@@ -50,26 +50,26 @@ func outageOfAHost(l *lab) {
 	expect.Absent(l.t, fmt.Sprint(p.Steps), "destroy/")
 
 	l.qm("pve1", "start", "201") // as Proxmox does after its delay
-	l.completesWhatCameBack(l.spec)
-	l.mustBeHealthy(names(3)...)
+	l.applyUntilHealthy(l.spec)
+	l.mustBeHealthy(guestNames(3)...)
 }
 
 func outageOfTheCluster(l *lab) {
 	l.fault("guest-stop", "k3s-3")
-	for _, server := range names(2) {
+	for _, server := range guestNames(2) {
 		l.fault("k3s-silent", server)
 	}
 	l.mustRefuse(l.spec, "k3s-3", "stopped", "k3s API")
 	l.hlctl("k3s", "members").wantExit(l.t, 3)
 	l.mustSay(l.hlctl("k3s", "status"), 3, "k3s API")
-	for _, server := range names(2) {
+	for _, server := range guestNames(2) {
 		l.fault("k3s-silent", server, "off")
 	}
 
 	l.fault("guest-stop", "k3s-2")
 	l.mustTouchNothing(l.mustDo(3, "guests", "recreate", "k3s-2", "--destroy", "k3s-2"))
 	expect.Absent(l.t, fmt.Sprint(l.mustApply(l.spec, 0).steps()), "stop/", "destroy/")
-	l.mustBeHealthy(names(3)...)
+	l.mustBeHealthy(guestNames(3)...)
 }
 
 // The hosts come back in another order, and Proxmox starts no guest.
@@ -82,7 +82,7 @@ func outageOfAllHosts(l *lab) {
 	}
 	l.awaitOnline(l.hostNames()...)
 
-	l.settles(l.spec, names(3)...)
+	l.mustSettleInOneApply(l.spec, guestNames(3)...)
 }
 
 // mustTimeOut dials and wants no response: neither a connection nor a refusal.
@@ -100,10 +100,10 @@ func (l *lab) mustTimeOut(address string) {
 	}
 }
 
-// completesWhatCameBack applies until all is well. Guests start with their host
+// applyUntilHealthy applies until all is well. Guests start with their host
 // by themselves, and until their kubelet has spoken again an apply may leave
 // them as not known; it must not fail at anything.
-func (l *lab) completesWhatCameBack(spec string) {
+func (l *lab) applyUntilHealthy(spec string) {
 	l.t.Helper()
 	l.eventually("apply completes what came back", func() (bool, string) {
 		a := l.apply(spec)

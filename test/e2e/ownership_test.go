@@ -11,7 +11,7 @@ import (
 )
 
 func TestOwnershipSurvivesTheLossOfState(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
 	l.changeSpec(withGuestKeys("k3s-3", doc{"host": "pve2"}), withGuestKeys("k3s-3", l.staticAddress(".103")))
 	l.applyChanges(sameStorage, withTimeout("unwellAfter", "3s"), func(d doc) {
@@ -25,12 +25,12 @@ func TestOwnershipSurvivesTheLossOfState(t *testing.T) {
 
 // No host agent can log in any more.
 func ownershipAfterAReinstallation(l *lab) {
-	before := l.still(names(3)...)
+	before := l.guestFingerprints(guestNames(3)...)
 	l.reinstall("pve1", "pve2")
 	l.awaitHealth("k3s-1", "unwell")
 
-	l.mustTell(l.settles(l.spec, names(3)...), "key was added")
-	l.mustBeStill(before, names(3)...)
+	l.mustTell(l.mustSettleInOneApply(l.spec, guestNames(3)...), "key was added")
+	l.mustBeStill(before, guestNames(3)...)
 }
 
 // The records are lost, or are those of the day before, after a rename, a move, a recreation and an undo.
@@ -45,14 +45,14 @@ func ownershipWithOldRecords(l *lab) {
 
 	l.mustDo(0, "guests", "recreate", "k3s-2", "--destroy", "k3s-2")
 	l.mustDo(0, "guests", "recreate", "k3s-3", "--destroy", "k3s-3")
-	today := l.edited(l.edited(l.spec, renaming("k3s-2", "files")), func(d doc) { at(d, "guests", "k3s-3")["host"] = "pve1" })
+	today := l.writeEditedSpec(l.writeEditedSpec(l.spec, withRenamedGuest("k3s-2", "files")), func(d doc) { at(d, "guests", "k3s-3")["host"] = "pve1" })
 	all := []string{"files", "k3s-1", "k3s-3"}
-	l.settles(today, all...)
+	l.mustSettleInOneApply(today, all...)
 
 	l.mustDo(0, "guests", "undo", "files")
 	l.mustAnswer("files", "cat /root/photos", "family")
-	today = l.edited(today, func(d doc) { delete(at(d, "guests", "files"), "was") })
-	before := l.still(all...)
+	today = l.writeEditedSpec(today, func(d doc) { delete(at(d, "guests", "files"), "was") })
+	before := l.guestFingerprints(all...)
 
 	l.fault("controller-kill", "controller-1")
 	l.remove(store)
@@ -62,20 +62,20 @@ func ownershipWithOldRecords(l *lab) {
 	if r := l.hlctl("plan", "-f", l.spec); !strings.Contains(inOneLine(r.stdout), "was renamed to files") {
 		l.t.Errorf("the Spec of the day before: %s", r)
 	}
-	l.mustTell(l.settles(today, all...), "current SSH host key")
+	l.mustTell(l.mustSettleInOneApply(today, all...), "current SSH host key")
 
 	l.loseStore()
-	l.settles(today, all...)
+	l.mustSettleInOneApply(today, all...)
 	l.mustBeStill(before, all...)
 	l.mustAnswer("files", "cat /root/photos", "family")
 }
 
 // One apply is enough, because the other servers show that there is a cluster.
 func TestOwnershipOfAStoppedServerSurvivesAReinstallation(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{})
 	memberIDs := func() (ids []string) {
-		for _, member := range l.settledMembers() {
+		for _, member := range l.awaitHealthyNodes() {
 			ids = append(ids, member.ID)
 		}
 		return ids
@@ -83,13 +83,13 @@ func TestOwnershipOfAStoppedServerSurvivesAReinstallation(t *testing.T) {
 	l.mustApply(l.spec, 0)
 	before := memberIDs()
 
-	l.applyChanges(renaming("k3s-3", "third"))
+	l.applyChanges(withRenamedGuest("k3s-3", "third"))
 	l.qm("pve3", "shutdown", "203")
 	l.agreeOnALeader("k3s-1", "k3s-2")
 	l.reinstall("pve3")
 	l.loseStore()
 
-	l.settles(l.spec, "k3s-1", "k3s-2", "third")
+	l.mustSettleInOneApply(l.spec, "k3s-1", "k3s-2", "third")
 	l.mustAnswer("third", "hostname; systemctl is-enabled k3s", "k3s-3\nenabled")
 	expect.DeepEqual(t, "etcd members", memberIDs(), before)
 }

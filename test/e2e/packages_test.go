@@ -65,7 +65,7 @@ func needsDebian(t *testing.T) {
 		t.Skip("only root can make a Debian root folder")
 	}
 	if _, err := os.Stat(debianTar()); err != nil {
-		lacks(t, debianTar())
+		skipForMissing(t, debianTar())
 	}
 	if _, err := os.Stat(filepath.Join(bin, "nfpm")); err != nil {
 		t.Skip("no bin/nfpm: make e2e builds it")
@@ -201,7 +201,7 @@ func buildPackage(t *testing.T, version string) builtPackage {
 
 // The life of a package where no systemd runs, as in a chroot.
 func TestPackageIsInstalledUpgradedAndPurged(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	d := newDebian(t)
 	first := d.build("1.0")
 	second := d.build("1.1")

@@ -29,7 +29,7 @@ func randomSpec(r *rand.Rand) string {
 }
 
 func TestPlanAcceptsNothingThatApplyRefuses(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 1})
 	random := rand.New(rand.NewPCG(68, 1))
 

@@ -36,7 +36,7 @@ func plannedChangesInLab(l *lab) []guidePart {
 
 // Each scene checks the result of the procedure before it. The lab cannot upgrade Proxmox, so the last host is only drained.
 func TestPlannedChangesGuideWorks(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{more: []string{"--layout", "lvm", "--node-grace", "15s"}})
 	l.shareStorage()
 	g := newGuideReader(l)

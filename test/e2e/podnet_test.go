@@ -60,7 +60,7 @@ func mustJudge(t *testing.T, kubectl podnet.Kubectl, nodes []string, want podnet
 // Two Nodes have a real kubelet, containerd, kube-proxy and CNI plugins, and one has the control plane and CoreDNS. The
 // VXLAN between them is the kernel's, set up by a script in place of flannel.
 func TestPodNetworkIsCheckedOnRealKubernetes(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	s := newContainerSite(t, "pods.tar")
 	nodes := []string{"node-1", "node-2"}
 	server := s.bootNode(1, 2)
@@ -158,11 +158,11 @@ func podNetworkNeedsAFittingMTU(l *lab) {
 		}
 		return []byte(r.stdout), nil
 	}
-	mustJudge(t, kubectl, names(2), podnet.Passed, "packets of 1450 bytes")
+	mustJudge(t, kubectl, guestNames(2), podnet.Passed, "packets of 1450 bytes")
 	l.fault("path-mtu", "pve2", "0")
-	mustJudge(t, kubectl, names(2), podnet.Failed, "8472")
+	mustJudge(t, kubectl, guestNames(2), podnet.Failed, "8472")
 	l.fault("path-mtu", "pve2", "1400")
-	mustJudge(t, kubectl, names(2), podnet.Failed, "networks.NAME.mtu")
-	l.mustApply(l.edited(l.spec, func(d doc) { at(d, "networks", "lan")["mtu"] = 1400 }), 0)
-	mustJudge(t, kubectl, names(2), podnet.Passed, "packets of 1350 bytes")
+	mustJudge(t, kubectl, guestNames(2), podnet.Failed, "networks.NAME.mtu")
+	l.mustApply(l.writeEditedSpec(l.spec, func(d doc) { at(d, "networks", "lan")["mtu"] = 1400 }), 0)
+	mustJudge(t, kubectl, guestNames(2), podnet.Passed, "packets of 1350 bytes")
 }

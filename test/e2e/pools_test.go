@@ -34,14 +34,14 @@ func (l *lab) withPackages(names string) string {
 }
 
 func TestPoolsAreRepairedChangedAndRestored(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{hosts: 1})
 
 	l.stage("one command repairs a failed first apply", oneCommandEndsAFailedFirstApply)
 	l.stage("packages reach running guests", packagesReachRunningGuests)
-	l.stage("a pending change is reverted", aPendingChangeIsReverted)
-	l.stage("a removed key keeps its value", aRemovedKeyKeepsItsValue)
-	l.stage("the resolved Spec changes no guest", theResolvedSpecChangesNoGuest)
+	l.stage("a pending change is reverted", pendingChangeIsReverted)
+	l.stage("a removed key keeps its value", removedKeyKeepsItsValue)
+	l.stage("the resolved Spec changes no guest", resolvedSpecChangesNoGuest)
 	l.stage("a pool stands for its guests", poolsStandForTheirGuests)
 	l.stage("a forced restart tries no shutdown", aHungGuestRestartsAtOnce)
 	l.stage("a failed reset fails the restore", onlyAResetThatK3sConfirmsIsARestore)
@@ -71,7 +71,7 @@ func packagesReachRunningGuests(l *lab) {
 	l.mustSay(l.hlctl("guests", "recreate", "--outdated", "--dry-run"), 0, "Nothing to do")
 }
 
-func aPendingChangeIsReverted(l *lab) {
+func pendingChangeIsReverted(l *lab) {
 	l.qm("pve1", "set", "200", "--memory", "512", "--sockets", "2")
 	l.mustSay(l.hlctl("apply", "--yes"), 0, "512 MiB (pending) -> 1 GiB live", "1 to change, 3 unchanged.")
 	if pending := l.qm("pve1", "pending", "200"); strings.Contains(pending, "\nnew ") {
@@ -79,12 +79,12 @@ func aPendingChangeIsReverted(l *lab) {
 	}
 }
 
-func aRemovedKeyKeepsItsValue(l *lab) {
+func removedKeyKeepsItsValue(l *lab) {
 	without := l.specFile(strings.Replace(l.hlctl("spec").stdout, "cpus: 1, ", "", 1))
 	l.mustSay(l.hlctl("plan", "-f", without), 0, "The current value stays in effect; for the default, set cpus: 2")
 }
 
-func theResolvedSpecChangesNoGuest(l *lab) {
+func resolvedSpecChangesNoGuest(l *lab) {
 	resolved := l.mustSay(l.hlctl("spec", "--resolved"), 0, "# outside DHCP", "range:", "count: 2", "hosts: [pve1]", "vmid: 200", "mac:", "can contain secrets")
 	l.mustChangeNothing(l.specFile(resolved.stdout))
 	if again := l.hlctl("spec", "--resolved").stdout; again != resolved.stdout {

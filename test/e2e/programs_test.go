@@ -18,7 +18,7 @@ func needsProgram(t *testing.T, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
 	if err != nil {
-		lacks(t, name)
+		skipForMissing(t, name)
 	}
 	return path
 }

@@ -15,7 +15,7 @@ import (
 
 // The worker k3s-2 is stopped, so every apply would recreate it.
 func TestProtectionKeepsAVMFromBeingDestroyed(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
 	standby := doc{"host": "pve1", "vmid": 204, "networks": []string{"lan"}, "state": "stopped", "onboot": false, "k3s": doc{"role": "agent"}}
 	l.applyChanges(sameStorage, withGuestKeys("standby", standby), func(d doc) {
@@ -23,7 +23,7 @@ func TestProtectionKeepsAVMFromBeingDestroyed(t *testing.T) {
 		delete(at(d, "guests", "k3s-2"), "vmid") // a Spec cannot protect a VMID that it sets
 	})
 	l.mustChangeNothing(l.spec)
-	before := l.keep("204")
+	before := l.snapshotVMs("204")
 	boots := l.countBoots()
 	l.fault("guest-stop", "k3s-2")
 
@@ -41,7 +41,7 @@ func TestProtectionKeepsAVMFromBeingDestroyed(t *testing.T) {
 // mustProtectWorker wants k3s-2 to survive an apply, and the commands that name it.
 func (l *lab) mustProtectWorker(spec string, cause ...string) {
 	l.t.Helper()
-	before := l.keep("202", "952")
+	before := l.snapshotVMs("202", "952")
 	l.mustRefuse(spec, "k3s-2", cause...)
 	for _, command := range []string{"recreate", "delete"} {
 		l.mustTouchNothing(l.mustDo(3, "guests", command, "k3s-2", "--destroy", "k3s-2"))
@@ -50,7 +50,7 @@ func (l *lab) mustProtectWorker(spec string, cause ...string) {
 }
 
 func protectionRefusesEveryChange(l *lab) {
-	l.mustProtectWorker(l.edited(l.spec, func(d doc) { d["protect"] = []int{202} }), "protect list")
+	l.mustProtectWorker(l.writeEditedSpec(l.spec, func(d doc) { d["protect"] = []int{202} }), "protect list")
 
 	l.qm("pve2", "set", "202", "--protection", "1")
 	l.mustProtectWorker(l.spec, "qm set 202 --protection 0")
@@ -92,7 +92,7 @@ func protectionCoversTemplates(l *lab) {
 func protectionCoversOtherVMs(l *lab) {
 	l.destroyByHand("copy", "k3s-2")
 	l.qm("pve2", "create", "202", "--name", "k3s-2", "--memory", "512", "--scsi0", "local-zfs:1", "--ide2", "none,media=cdrom")
-	before := l.keep("202")
+	before := l.snapshotVMs("202")
 
 	l.mustProtectWorker(l.spec, "VM 202")
 	for _, command := range []string{"guests stop", "k3s rejoin", "k3s remove", "apply -f " + l.spec + " --destroy"} {

@@ -111,8 +111,8 @@ func (m *machine) startAgent() realAgent {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.root("cat >/etc/systemd/system/hl-agent.service && ln -s /opt/lab/hl-agent /usr/sbin/", string(unit))
-	m.root("mkdir -p /etc/homelab && cd /etc/homelab && cp "+labOnMachine+"/pki/ca.pem "+labOnMachine+"/pki/gossip.keys . && cat >agent.yaml && systemctl enable --now hl-agent",
+	m.mustRunAsRoot("cat >/etc/systemd/system/hl-agent.service && ln -s /opt/lab/hl-agent /usr/sbin/", string(unit))
+	m.mustRunAsRoot("mkdir -p /etc/homelab && cd /etc/homelab && cp "+labOnMachine+"/pki/ca.pem "+labOnMachine+"/pki/gossip.keys . && cat >agent.yaml && systemctl enable --now hl-agent",
 		fmt.Sprintf("name: %[1]s\nadvertise: %[2]s\nseeds: [\"%[2]s:7946\"]\nca: ca.pem\ncert: %[3]s/pki/%[1]s.pem\nkey: %[3]s/pki/%[1]s.key\ngossipKeys: gossip.keys\n", m.name, m.address, labOnMachine))
 	keys := filepath.Join(m.s.dir, "pki")
 	creds, err := rpc.LoadTLS(filepath.Join(keys, "ca.pem"), filepath.Join(keys, "controller-1.pem"), filepath.Join(keys, "controller-1.key"))

@@ -14,11 +14,11 @@ import (
 
 // Ubuntu's images have a group admin, and none of the name anna. cloud-init runs in a root folder without a network.
 func TestCloudInitCreatesTheLoginUser(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	needsDebian(t)
 	image := filepath.Join(bin, "deps", "kubernetes-guest.tar")
 	if _, err := os.Stat(image); err != nil {
-		lacks(t, image)
+		skipForMissing(t, image)
 	}
 
 	root := t.TempDir()

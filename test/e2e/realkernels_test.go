@@ -40,18 +40,18 @@ func (a realAgent) mustInstallWithoutReboot() {
 
 func (a realAgent) staysOn() {
 	a.publishKernel("proxmox-default-kernel", "6.5.13-1")
-	a.root("apt-get update && apt-get install -y proxmox-default-kernel")
+	a.mustRunAsRoot("apt-get update && apt-get install -y proxmox-default-kernel")
 	for _, version := range []string{"6.5.13-2", "6.5.13-3"} {
 		a.publishKernel("proxmox-default-kernel", version)
 		a.mustInstallWithoutReboot()
 	}
 
-	a.root(`echo 'GRUB_DEFAULT="Advanced options>Proxmox VE, with Linux 6.8.12-10-pve"' >/etc/default/grub`)
+	a.mustRunAsRoot(`echo 'GRUB_DEFAULT="Advanced options>Proxmox VE, with Linux 6.8.12-10-pve"' >/etc/default/grub`)
 	a.publishKernel("proxmox-kernel", "6.8.12-11")
 	a.mustInstallWithoutReboot()
 
 	a.publishDebs("bus", "bus=1 rival=1")
-	a.root("apt-get update && apt-get install -y bus rival")
+	a.mustRunAsRoot("apt-get update && apt-get install -y bus rival")
 	a.publishDebs("new-bus", "bus=2")
 	a.mustInstallWithoutReboot()
 	p := a.hostPackages()
@@ -59,17 +59,17 @@ func (a realAgent) staysOn() {
 	if packages.KernelWaits(p) {
 		a.s.t.Errorf("packages = %v, want no kernel waiting", p)
 	}
-	a.root("rm /run/reboot-required*")
+	a.mustRunAsRoot("rm /run/reboot-required*")
 }
 
 func (a realAgent) removesKernels() {
 	t := a.s.t
-	a.root("apt-mark auto dependent")
+	a.mustRunAsRoot("apt-mark auto dependent")
 	p := a.hostPackages()
 	if !slices.Equal(p.GetUnneededKernels(), []string{"6.5.13-1-pve", "6.5.13-2-pve"}) {
 		t.Fatalf("unneeded: %v", p.GetUnneededKernels())
 	}
-	a.root("echo 6.5.13-2-pve >/etc/kernel/proxmox-boot-manual-kernels")
+	a.mustRunAsRoot("echo 6.5.13-2-pve >/etc/kernel/proxmox-boot-manual-kernels")
 	remove := &homelabv1.Step{Action: homelabv1.Action_ACTION_HOST_REMOVE_KERNELS, Packages: p}
 	a.run(remove, nil, nil).mustSay(t, 1, "removed kernel 6.5.13-1-pve")
 	a.run(remove, nil, nil).mustSay(t, 0, "the installed kernels are still needed")
@@ -78,18 +78,18 @@ func (a realAgent) removesKernels() {
 
 func (a realAgent) getsPastAFailedBuild() {
 	t := a.s.t
-	a.root("cat >/usr/local/bin/proxmox-boot-tool && chmod 755 /usr/local/bin/proxmox-boot-tool", "#!/bin/sh\necho $3 >/etc/kernel/proxmox-boot-pin\n")
-	a.root("rm /etc/default/grub && echo 'MAKE[0]=false' >>/usr/src/demo-1/dkms.conf")
+	a.mustRunAsRoot("cat >/usr/local/bin/proxmox-boot-tool && chmod 755 /usr/local/bin/proxmox-boot-tool", "#!/bin/sh\necho $3 >/etc/kernel/proxmox-boot-pin\n")
+	a.mustRunAsRoot("rm /etc/default/grub && echo 'MAKE[0]=false' >>/usr/src/demo-1/dkms.conf")
 	for i, way := range []string{`proxmox-boot-tool .*`, `dkms remove [^;]*`} {
 		version := fmt.Sprint("6.8.12-", 12+i)
-		a.root("mkdir -p /lib/modules/" + version + "-pve/build/include")
+		a.mustRunAsRoot("mkdir -p /lib/modules/" + version + "-pve/build/include")
 		a.publishKernel("proxmox-kernel", version)
 		said := fmt.Sprint(a.installOnHost(a.hostPackages(), nil).err)
 		if !strings.Contains(said, "demo does not build") {
 			t.Fatalf("error = %s, want it to name the module that does not build", said)
 		}
 
-		a.root(regexp.MustCompile(way).FindString(said))
+		a.mustRunAsRoot(regexp.MustCompile(way).FindString(said))
 		if r := a.installOnHost(a.hostPackages(), nil); r.err != nil {
 			t.Fatalf("after %s: %v", way, r.err)
 		}
@@ -99,12 +99,12 @@ func (a realAgent) getsPastAFailedBuild() {
 
 func (a realAgent) keepsProxmox() {
 	t := a.s.t
-	a.root(": >/etc/apt/sources.list")
+	a.mustRunAsRoot(": >/etc/apt/sources.list")
 	if !slices.Contains(a.hostPackages().GetNotOffered(), "pve-manager") {
 		t.Error("the missing repository is not noticed")
 	}
 	a.publishDebs("rival", "rival=2 pve-manager=8.4.2")
-	a.root("apt-mark auto pve-manager")
+	a.mustRunAsRoot("apt-mark auto pve-manager")
 	p := a.hostPackages()
 	if slices.Contains(p.GetNotOffered(), "pve-manager") {
 		t.Error("a mirror does not count")
@@ -119,7 +119,7 @@ func (a realAgent) updatesAfterAKill() {
 		a.awaitTrue("test -e /run/slow")
 		a.try("systemctl kill --signal=KILL hl-update")
 	})
-	a.root("touch /run/go-on && ls /var/lib/dpkg/updates/0*")
+	a.mustRunAsRoot("touch /run/go-on && ls /var/lib/dpkg/updates/0*")
 	a.publishDebs("later", "app=4")
 	p := a.hostPackages()
 	if r := a.run(&homelabv1.Step{Action: homelabv1.Action_ACTION_HOST_DOWNLOAD, Packages: p}, nil, nil); r.err != nil {

@@ -40,12 +40,12 @@ touch 1/$1/x86_64/module/demo.ko /lib/modules/$1/updates/dkms/demo.ko && ln -s 1
 
 func (m *machine) publishDebs(name, packages string) {
 	m.s.t.Helper()
-	m.root("sh -eus "+name+" "+repositories+" "+packages, publishDebs)
+	m.mustRunAsRoot("sh -eus "+name+" "+repositories+" "+packages, publishDebs)
 }
 
 func (m *machine) mustPrint(command, want string) {
 	m.s.t.Helper()
-	if got := m.root(command); got != want {
+	if got := m.mustRunAsRoot(command); got != want {
 		m.s.t.Errorf("%s prints %q, want %q", command, got, want)
 	}
 }
@@ -70,7 +70,7 @@ func (a realAgent) installOnHost(confirmed *homelabv1.Packages, onProgress func(
 
 func (a realAgent) reboot() ran {
 	a.s.t.Helper()
-	return a.run(&homelabv1.Step{Action: homelabv1.Action_ACTION_REBOOT, BootId: a.root("cat /proc/sys/kernel/random/boot_id")}, nil, nil)
+	return a.run(&homelabv1.Step{Action: homelabv1.Action_ACTION_REBOOT, BootId: a.mustRunAsRoot("cat /proc/sys/kernel/random/boot_id")}, nil, nil)
 }
 
 func mustNeedAPerson(t *testing.T, p *homelabv1.Packages, reason string) {
@@ -89,12 +89,12 @@ func mustNeedAPerson(t *testing.T, p *homelabv1.Packages, reason string) {
 
 // The agent's steps on a machine with real systemd, apt, dpkg and DKMS, in the order of a host's life.
 func TestUpdateOfAHostWithRealApt(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	m := newSiteForUpdates(t, 1).machines[0]
 	m.serveRepositories()
-	m.root("cat >/usr/local/bin/uname && chmod 755 /usr/local/bin/uname", unameScript)
+	m.mustRunAsRoot("cat >/usr/local/bin/uname && chmod 755 /usr/local/bin/uname", unameScript)
 	m.publishDebs("first", "app=1 old-tool=1 slow=1 broken=1 pve-manager=8.4.1 proxmox-kernel=6.8.12-9 proxmox-kernel-6.8.12-9-pve=1")
-	m.root("echo 6.8.12-9-pve >/run/kernel && apt-get update && apt-get install -y app old-tool slow broken pve-manager proxmox-kernel && echo mine >/etc/app.conf")
+	m.mustRunAsRoot("echo 6.8.12-9-pve >/run/kernel && apt-get update && apt-get install -y app old-tool slow broken pve-manager proxmox-kernel && echo mine >/etc/app.conf")
 
 	a := m.startAgent()
 	a.awaitObserved("its packages", func(o *homelabv1.Observation) bool { return fact.IsYes(o.GetPackages().GetKnown()) })
@@ -131,24 +131,24 @@ func (a realAgent) namesRepositories() {
 	expect.Equal(a.s.t, "RebootNeeded", p.GetRebootNeeded(), "")
 
 	const fetches = "stat -c %y /var/lib/apt/lists/partial"
-	before := a.root(fetches)
+	before := a.mustRunAsRoot(fetches)
 	a.hostPackages()
 	a.mustPrint(fetches, before)
 
 	// The repository's server is the proxy for this name.
-	a.root(`echo 'Acquire::http::Proxy::enterprise.proxmox.com "` + repositories + `"; Acquire::Retries "0";' >/etc/apt/apt.conf.d/test`)
-	a.root("echo 'deb http://enterprise.proxmox.com/paid/pve bookworm pve-enterprise' >" + list)
+	a.mustRunAsRoot(`echo 'Acquire::http::Proxy::enterprise.proxmox.com "` + repositories + `"; Acquire::Retries "0";' >/etc/apt/apt.conf.d/test`)
+	a.mustRunAsRoot("echo 'deb http://enterprise.proxmox.com/paid/pve bookworm pve-enterprise' >" + list)
 	mustNeedAPerson(a.s.t, a.hostPackages(), "repository http://enterprise.proxmox.com/paid/pve fails: 401 Unauthorized; it needs a subscription")
-	a.root("echo 'deb http://me:secret@127.0.0.1:1/debian bookworm main' >" + list)
+	a.mustRunAsRoot("echo 'deb http://me:secret@127.0.0.1:1/debian bookworm main' >" + list)
 	mustNeedAPerson(a.s.t, a.hostPackages(), "repository http://127.0.0.1:1/debian fails: Could not connect")
-	a.root("rm " + list)
+	a.mustRunAsRoot("rm " + list)
 }
 
 func (a realAgent) keepsConffile() {
 	t := a.s.t
 	a.publishDebs("conffile", "app=2 pve-manager=8.4.2")
 	// Another program holds the lock of the lists for a while.
-	a.root(`systemd-run -q perl -MFcntl -e 'open F, ">", "/var/lib/apt/lists/lock"; $l = pack "s s x4 q q i x4", F_WRLCK; fcntl F, F_SETLKW, $l; sleep 4' && sleep 1`)
+	a.mustRunAsRoot(`systemd-run -q perl -MFcntl -e 'open F, ">", "/var/lib/apt/lists/lock"; $l = pack "s s x4 q q i x4", F_WRLCK; fcntl F, F_SETLKW, $l; sleep 4' && sleep 1`)
 	p := a.hostPackages()
 	if !fact.IsYes(p.GetKnown()) {
 		t.Fatalf("known = %v, want yes", p.GetKnown())
@@ -180,7 +180,7 @@ func (a realAgent) refusesWhatWasNotNamed() {
 
 	// As Proxmox's daily timer does.
 	a.publishDebs("removal", "app=3")
-	a.root("apt-get update")
+	a.mustRunAsRoot("apt-get update")
 	p := a.awaitObserved("the removal", func(o *homelabv1.Observation) bool { return len(o.GetPackages().GetRemovals()) > 0 }).GetPackages()
 	a.installOnHost(&homelabv1.Packages{}, nil).mustBeRefused(t, "would remove old-tool")
 	a.mustPrint("dpkg-query -W app old-tool", "app\t2\nold-tool\t1")
@@ -193,7 +193,7 @@ func (a realAgent) attachesAfterAKill() {
 	p := a.hostPackages()
 	kill := sync.OnceFunc(func() {
 		a.awaitTrue("test -e /run/slow")
-		a.root("systemctl kill --signal=KILL hl-agent")
+		a.mustRunAsRoot("systemctl kill --signal=KILL hl-agent")
 		a.awaitUnit("hl-agent", "ActiveState=active", "NRestarts=1")
 	})
 	r := a.installOnHost(p, func(string) { kill() })
@@ -202,7 +202,7 @@ func (a realAgent) attachesAfterAKill() {
 	}
 	a.awaitObserved("the unfinished installation", func(o *homelabv1.Observation) bool { return o.GetPackages().GetUnfinished() })
 	a.reboot().mustBeRefused(t, "a package installation on the host is unfinished")
-	a.installOnHost(p, func(string) { a.root("touch /run/go-on") }).mustSay(t, 0, "installed 1 update")
+	a.installOnHost(p, func(string) { a.mustRunAsRoot("touch /run/go-on") }).mustSay(t, 0, "installed 1 update")
 	a.mustPrint("cat /run/slow; rm /run/slow /run/go-on", "began")
 }
 
@@ -223,19 +223,19 @@ func (a realAgent) finishesDpkg() {
 	if !p.GetUnfinished() {
 		t.Fatal("Unfinished = false, want true")
 	}
-	a.root("touch /run/go-on")
+	a.mustRunAsRoot("touch /run/go-on")
 	a.installOnHost(p, nil).mustSay(t, 1, "finished an interrupted installation")
 
 	a.publishDebs("broken", "broken=2")
 	if r := a.installOnHost(a.hostPackages(), nil); r.err == nil || !strings.HasPrefix(r.err.Error(), "dpkg cannot install broken\nsee /var/log/hl-update.log on pve1") {
 		t.Fatalf("error = %v, want it to name the package that fails", r.err)
 	}
-	a.root("touch /run/mended")
+	a.mustRunAsRoot("touch /run/mended")
 	a.installOnHost(a.hostPackages(), nil).mustSay(t, 1, "finished an interrupted installation")
 
 	// An interruption can also leave a package without its dependency.
 	a.publishDebs("half", "dependent=1 dependency=1")
-	a.root("dpkg --unpack " + labOnMachine + "/repositories/half/dependent_1.deb")
+	a.mustRunAsRoot("dpkg --unpack " + labOnMachine + "/repositories/half/dependent_1.deb")
 	a.installOnHost(a.hostPackages(), nil).mustSay(t, 1, "installed 1 update")
 	a.mustPrint("dpkg --audit", "")
 }
@@ -243,33 +243,33 @@ func (a realAgent) finishesDpkg() {
 func (a realAgent) rebootsWithModules() {
 	const old, next = "6.8.12-9-pve", "6.8.12-10-pve"
 	t := a.s.t
-	a.root("mkdir -p /usr/src/demo-1 && cat >/usr/src/demo-1/dkms.conf && dkms add demo/1 && set "+old+" && "+builtModule,
+	a.mustRunAsRoot("mkdir -p /usr/src/demo-1 && cat >/usr/src/demo-1/dkms.conf && dkms add demo/1 && set "+old+" && "+builtModule,
 		"PACKAGE_NAME=demo\nPACKAGE_VERSION=1\nBUILT_MODULE_NAME[0]=demo\nDEST_MODULE_LOCATION[0]=/updates/dkms\nAUTOINSTALL=yes\n")
 	a.publishDebs("kernel", "proxmox-kernel=6.8.12-10 proxmox-kernel-"+next+"=1")
 	p := a.hostPackages()
 	r := a.installOnHost(p, nil)
 	if p.GetKernel() != next {
-		t.Fatalf("Kernel = %v, want %v\n%s", p.GetKernel(), next, a.root("dkms status"))
+		t.Fatalf("Kernel = %v, want %v\n%s", p.GetKernel(), next, a.mustRunAsRoot("dkms status"))
 	}
 	if r.err == nil {
-		t.Fatalf("got no error, want one\n%s", a.root("dkms status"))
+		t.Fatalf("got no error, want one\n%s", a.mustRunAsRoot("dkms status"))
 	}
 	if got, want := r.err.Error(), "DKMS has not built demo for it"; !strings.Contains(got, want) {
-		t.Fatalf("error = %q, want it to contain %q\n%s", got, want, a.root("dkms status"))
+		t.Fatalf("error = %q, want it to contain %q\n%s", got, want, a.mustRunAsRoot("dkms status"))
 	}
 	a.reboot().mustBeRefused(t, "do not reboot this host")
 
-	a.root("echo " + old + " >/etc/kernel/proxmox-boot-pin")
+	a.mustRunAsRoot("echo " + old + " >/etc/kernel/proxmox-boot-pin")
 	a.installOnHost(p, nil).mustSay(t, 0, "no updates are available")
-	a.root("rm /etc/kernel/proxmox-boot-pin && set " + next + " && " + builtModule)
+	a.mustRunAsRoot("rm /etc/kernel/proxmox-boot-pin && set " + next + " && " + builtModule)
 	a.installOnHost(p, nil).mustSay(t, 0, "no updates are available; reboot required: kernel "+next+" is installed, but "+old+" is running")
 
-	a.root("systemd-run -q -u burner systemd-inhibit --what=shutdown --who='The burner' --why='It burns a disc' sleep infinity")
+	a.mustRunAsRoot("systemd-run -q -u burner systemd-inhibit --what=shutdown --who='The burner' --why='It burns a disc' sleep infinity")
 	a.awaitTrue("systemd-inhibit --list | grep burner")
 	a.reboot().mustBeRefused(t, "The burner is blocking the shutdown")
-	a.root("systemctl stop burner")
+	a.mustRunAsRoot("systemctl stop burner")
 
-	step := &homelabv1.Step{Action: homelabv1.Action_ACTION_REBOOT, BootId: a.root("cat /proc/sys/kernel/random/boot_id")}
+	step := &homelabv1.Step{Action: homelabv1.Action_ACTION_REBOOT, BootId: a.mustRunAsRoot("cat /proc/sys/kernel/random/boot_id")}
 	a.run(step, nil, nil).mustSay(t, 1, "started the reboot")
 	o := a.awaitObserved("another boot", func(o *homelabv1.Observation) bool {
 		return o.GetBootId() != step.GetBootId() && o.GetPackages() != nil
@@ -285,29 +285,29 @@ func (a realAgent) itselfAsGuest() *homelabv1.GuestWant {
 	id := &homelabv1.Identity{
 		Fleet: "homelab", Guest: "rocky", Generation: 1, Vmid: 300, Uuid: "11111111-2222-4333-8444-000000000001", Mark: "hl1:homelab:rocky:1:00112233445566778899aabbccddeeff",
 	}
-	a.root("qm create 300 --name rocky --memory 64 --smbios1 uuid=" + id.GetUuid() + " --description " + id.GetMark() + " && qm start 300")
-	a.root("ssh-keygen -y -f /var/lib/hl-agent/ssh_key >>/root/.ssh/authorized_keys")
+	a.mustRunAsRoot("qm create 300 --name rocky --memory 64 --smbios1 uuid=" + id.GetUuid() + " --description " + id.GetMark() + " && qm start 300")
+	a.mustRunAsRoot("ssh-keygen -y -f /var/lib/hl-agent/ssh_key >>/root/.ssh/authorized_keys")
 	return &homelabv1.GuestWant{
-		Identity: id, User: "root", NodeName: a.name, HostKeys: []string{a.root("cut -d' ' -f-2 /etc/ssh/ssh_host_ed25519_key.pub")},
+		Identity: id, User: "root", NodeName: a.name, HostKeys: []string{a.mustRunAsRoot("cut -d' ' -f-2 /etc/ssh/ssh_host_ed25519_key.pub")},
 		Hardware: &homelabv1.Hardware{Nics: []*homelabv1.Nic{{Address: a.address + "/24"}}},
 	}
 }
 
 func TestUpdateOfAGuestWithRealDnf(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	m := newSiteForUpdates(t, 1).machines[0]
 	m.serveRepositories()
 	// Debian's plugin local would add a repository that does not exist.
-	m.root("rm /usr/bin/apt-get && cd /etc/dnf && echo '[main]' | tee dnf.conf >plugins/local.conf && echo installonly_limit=2 >>dnf.conf && echo enabled=0 >>plugins/local.conf")
-	m.root("sh -eus first "+repositories+" app=1 old-tool=1 slow=1 linux-firmware=1 rocky-release=9.5 kernel-core=5.14.1 kernel-core=5.14.2", publishRPMs)
-	m.root("rpm -i " + labOnMachine + "/repositories/first/noarch/*.rpm && echo mine >/etc/app.conf")
+	m.mustRunAsRoot("rm /usr/bin/apt-get && cd /etc/dnf && echo '[main]' | tee dnf.conf >plugins/local.conf && echo installonly_limit=2 >>dnf.conf && echo enabled=0 >>plugins/local.conf")
+	m.mustRunAsRoot("sh -eus first "+repositories+" app=1 old-tool=1 slow=1 linux-firmware=1 rocky-release=9.5 kernel-core=5.14.1 kernel-core=5.14.2", publishRPMs)
+	m.mustRunAsRoot("rpm -i " + labOnMachine + "/repositories/first/noarch/*.rpm && echo mine >/etc/app.conf")
 
 	a := m.startAgent()
 	want := a.itselfAsGuest()
 
 	// Only the guest's proxy leads to this port.
 	const behindProxy, successor = "http://127.0.0.1:1", "a-successor-whose-name-is-too-long-for-the-columns-of-dnf"
-	m.root("sh -eus second "+behindProxy+" app=2 slow=2 linux-firmware=2 rocky-release=9.6 kernel-core=5.14.10 "+successor+"=1", publishRPMs)
+	m.mustRunAsRoot("sh -eus second "+behindProxy+" app=2 slow=2 linux-firmware=2 rocky-release=9.6 kernel-core=5.14.10 "+successor+"=1", publishRPMs)
 	inspect := func(refresh bool) *homelabv1.Packages {
 		return a.inspect(&agentv1.InspectRequest{Guests: []*homelabv1.GuestWant{want}, Refresh: refresh}).GetGuests()["rocky"]
 	}
@@ -334,13 +334,13 @@ func TestUpdateOfAGuestWithRealDnf(t *testing.T) {
 	a.run(&homelabv1.Step{Action: homelabv1.Action_ACTION_DOWNLOAD, Packages: p}, want, nil).mustSay(t, 1, "downloaded 6 updates")
 
 	// The installation needs no repository, and outlives the agent's connection.
-	m.root("rm -r " + labOnMachine + "/repositories/second")
+	m.mustRunAsRoot("rm -r " + labOnMachine + "/repositories/second")
 	install.Packages = p
 	var progress []string
 	r := a.run(install, want, func(text string) {
 		progress = append(progress, text)
 		if len(progress) == 2 {
-			m.root(`systemd-run -q sh -c 'sleep 1; systemctl kill --signal=KILL "session-*" ssh; systemctl restart ssh; touch /run/go-on'`)
+			m.mustRunAsRoot(`systemd-run -q sh -c 'sleep 1; systemctl kill --signal=KILL "session-*" ssh; systemctl restart ssh; touch /run/go-on'`)
 		}
 	})
 
@@ -353,15 +353,15 @@ func TestUpdateOfAGuestWithRealDnf(t *testing.T) {
 	}
 	m.mustPrint("cat /etc/app.conf; rpm -q kernel-core | sort -V", "mine\nkernel-core-5.14.2-1.noarch\nkernel-core-5.14.10-1.noarch")
 
-	m.root("sh -eus third "+repositories+" rocky-release=10.0", publishRPMs)
+	m.mustRunAsRoot("sh -eus third "+repositories+" rocky-release=10.0", publishRPMs)
 	install.Packages = inspect(true)
 	a.run(install, want, nil).mustBeRefused(t, "new major release (rocky-release 9.6 -> 10.0-1)")
 
 	// An interruption leaves the new version beside the old one.
-	m.root("sh -eus fourth "+repositories+" linux-firmware=3", publishRPMs)
-	m.root("rpm -i --force " + labOnMachine + "/repositories/fourth/noarch/*.rpm")
+	m.mustRunAsRoot("sh -eus fourth "+repositories+" linux-firmware=3", publishRPMs)
+	m.mustRunAsRoot("rpm -i --force " + labOnMachine + "/repositories/fourth/noarch/*.rpm")
 	mustNeedAPerson(t, inspect(true), "dnf was interrupted, and has left duplicates such as linux-firmware-2")
-	m.root("dnf -y remove --duplicates")
+	m.mustRunAsRoot("dnf -y remove --duplicates")
 	p = inspect(false)
 	if !fact.IsYes(p.GetKnown()) {
 		t.Errorf("known = %v, want yes after the advised repair", p.GetKnown())
@@ -399,7 +399,7 @@ nodelist {
 `
 
 func TestRebootCountsTheVotesOfRealCorosync(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	s := newSiteForUpdates(t, 2)
 	a := s.machines[0].startAgent()
 	other := s.machines[1]
@@ -416,10 +416,10 @@ func TestRebootCountsTheVotesOfRealCorosync(t *testing.T) {
 	}
 	start := func(m *machine, quorum string) {
 		t.Helper()
-		m.root("cat >/etc/corosync/corosync.conf && systemctl restart corosync", fmt.Sprintf(corosyncConf, quorum))
+		m.mustRunAsRoot("cat >/etc/corosync/corosync.conf && systemctl restart corosync", fmt.Sprintf(corosyncConf, quorum))
 	}
 
-	a.root("printf 'vm: 100\\n\\tstate started\\n' >/etc/pve/ha/resources.cfg")
+	a.mustRunAsRoot("printf 'vm: 100\\n\\tstate started\\n' >/etc/pve/ha/resources.cfg")
 	const why = "it is not known whether the other hosts keep their quorum"
 	unknown := a.reboot()
 	if !errors.Is(unknown.err, errdefs.ErrUnavailable) {
@@ -439,7 +439,7 @@ func TestRebootCountsTheVotesOfRealCorosync(t *testing.T) {
 	a.reboot().mustBeRefused(t, "the other hosts have 1 of the 2 votes that a quorum needs")
 
 	restartBoth := func(quorum string) {
-		other.root("systemctl stop corosync")
+		other.mustRunAsRoot("systemctl stop corosync")
 		start(a.machine, quorum)
 		start(other, quorum)
 	}
@@ -447,8 +447,8 @@ func TestRebootCountsTheVotesOfRealCorosync(t *testing.T) {
 	awaitVotes(2, 1, 0)
 
 	restartBoth("device {\nmodel: net\nvotes: 1\nnet {\ntls: off\nalgorithm: ffsplit\nhost: " + other.address + "\n}\n}")
-	other.root("systemd-run -q corosync-qnetd -f -s off && systemctl start corosync-qdevice")
-	a.root("systemctl start corosync-qdevice")
+	other.mustRunAsRoot("systemd-run -q corosync-qnetd -f -s off && systemctl start corosync-qdevice")
+	a.mustRunAsRoot("systemctl start corosync-qdevice")
 	awaitVotes(3, 2, 1)
 	a.reboot().mustSay(t, 1, "started the reboot")
 }

@@ -18,7 +18,7 @@ import (
 )
 
 func TestRecoverRestoresTheSettings(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{hosts: 1})
 	l.mustApply(l.spec, 0)
 	l.mustSay(l.hlctl("backup", "create"), 0)
@@ -39,7 +39,7 @@ func TestRecoverRestoresTheSettings(t *testing.T) {
 	before := newest()
 	mustWrite(t, l.path("controllers/controller-1/beat"), service.URL+"/s3cret\n")
 	mustWrite(t, l.path("controllers/controller-1/token"), strings.Repeat("a", 32))
-	replace(t, l.path("controllers/controller-1/controller.yaml"), "\nadvertise:", fmt.Sprintf(`
+	replaceInFile(t, l.path("controllers/controller-1/controller.yaml"), "\nadvertise:", fmt.Sprintf(`
 notify: {urls: ["generic+%s/"], heartbeatFile: beat}
 metrics: {listen: "%s.201:8411", tokenFile: token}
 web: {address: "%[2]s.201:8480"}
@@ -50,7 +50,7 @@ advertise:`, service.URL, l.net))
 	l.fault("controller-kill", "controller-1")
 	l.config = l.savedKeys()
 	h := newSSHHost(l, "spare", l.net+".220")
-	args := slices.Concat([]string{"recover", "--package", l.path("dist"), "--checksum", h.packaged(), "--hosts", l.net + ".1", "--yes"}, h.login())
+	args := slices.Concat([]string{"recover", "--package", l.path("dist"), "--checksum", h.buildPackage(), "--hosts", l.net + ".1", "--yes"}, h.loginArgs())
 	taken, err := net.Listen("tcp", l.net+".220:8411") // another program has the port of the metrics
 	if err != nil {
 		t.Fatal(err)
@@ -60,7 +60,7 @@ advertise:`, service.URL, l.net))
 	t.Log(l.mustSay(l.hlctl(args...), 0, "the backup's settings for notifications, metrics and the dashboard", "The dashboard is at "+l.net+".220:8480"))
 	l.mustSay(l.hlctl("notify", "test"), 0, "generic: ok", "heartbeat: ok")
 	l.mustSay(l.hlctl("dashboard", "--invite", "viewer"), 0, "https://"+l.net+".220:8480")
-	secret := h.at("/var/lib/hl-controller/restored-heartbeat.url")
+	secret := h.path("/var/lib/hl-controller/restored-heartbeat.url")
 	info, err := os.Stat(secret)
 	if err != nil {
 		t.Fatalf("os.Stat: %v", err)
@@ -68,8 +68,8 @@ advertise:`, service.URL, l.net))
 	expect.Equal(t, "info.Mode.Perm", info.Mode().Perm(), 0o600)
 
 	// The host's own settings win, except those with which its controller would not start.
-	h.stop("hl-controller.service")
-	replace(t, h.at("/etc/homelab/controller.yaml"), ":8480", ":8481")
+	h.stopDaemon("hl-controller.service")
+	replaceInFile(t, h.path("/etc/homelab/controller.yaml"), ":8480", ":8481")
 	if err := os.Remove(secret); err != nil {
 		t.Fatal(err)
 	}

@@ -40,7 +40,7 @@ func (l *lab) awaitOnline(hosts ...string) {
 	l.t.Helper()
 	for _, name := range hosts {
 		l.eventually(name+" to be online", func() (bool, string) {
-			state, r := l.state(name)
+			state, r := l.hostState(name)
 			return state == "online", r.String()
 		})
 	}
@@ -48,13 +48,13 @@ func (l *lab) awaitOnline(hosts ...string) {
 
 // The rows of docs/reference/recovery.md about laptop, controller and addresses, one after the other.
 func TestRecoverReplacesALostController(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{more: realNodeGrace})
-	l.spec = l.edited(l.spec, oneServer)
+	l.spec = l.writeEditedSpec(l.spec, oneServer)
 	l.mustApply(l.spec, 0)
 	l.mustSay(l.hlctl("backup", "create"), 0)
 
-	oldConfig, all, spec := l.config, l.still(names(3)...), l.mustSay(l.hlctl("spec"), 0).stdout
+	oldConfig, all, spec := l.config, l.guestFingerprints(guestNames(3)...), l.mustSay(l.hlctl("spec"), 0).stdout
 	mustBeAsItWas := func() {
 		t.Helper()
 		l.awaitOnline("pve1", "pve2", "pve3")
@@ -80,9 +80,9 @@ func TestRecoverReplacesALostController(t *testing.T) {
 	l.fault("agent-kill", "pve3")
 	l.mustSay(l.hlctl("status"), 1, "hlctl recover root@HOST")
 	h := newSSHHost(l, "spare", l.net+".220")
-	sum := h.packaged()
+	sum := h.buildPackage()
 	recoverOnSpare := func(more ...string) result {
-		return l.hlctl(slices.Concat([]string{"recover", "--package", l.path("dist"), "--checksum", sum}, h.login(), more)...)
+		return l.hlctl(slices.Concat([]string{"recover", "--package", l.path("dist"), "--checksum", sum}, h.loginArgs(), more)...)
 	}
 
 	l.mustSay(recoverOnSpare("--yes"), 1, "no host agent of the fleet responds", "--hosts IP")
@@ -104,29 +104,29 @@ func TestRecoverReplacesALostController(t *testing.T) {
 	}
 	l.fault("controller-kill", "controller-1")
 
-	h.stop("hl-controller.service")
-	if err := os.Truncate(h.at("/var/lib/hl-controller/store/etcd/member/snap/db"), 20000); err != nil {
+	h.stopDaemon("hl-controller.service")
+	if err := os.Truncate(h.path("/var/lib/hl-controller/store/etcd/member/snap/db"), 20000); err != nil {
 		t.Fatal(err)
 	}
-	l.mustSay(run(t, "hl-controller", "--config", h.at("/etc/homelab/controller.yaml")), 1, "is damaged", "hlctl recover root@"+l.net+".220")
+	l.mustSay(run(t, "hl-controller", "--config", h.path("/etc/homelab/controller.yaml")), 1, "is damaged", "hlctl recover root@"+l.net+".220")
 	l.mustSay(recoverOnSpare("--yes"), 0, "the old controller's keys and store were moved to")
 	mustBeAsItWas()
 
 	h.has = []string{l.net + ".221"}
-	h.stop("hl-controller.service")
-	h.stop("hl-agent.service")
+	h.stopDaemon("hl-controller.service")
+	h.stopDaemon("hl-agent.service")
 	l.mustSay(h.add("--checksum", sum), 0, "spare, now at "+l.net+".221:8401", "from "+l.net+".220 to "+l.net+".221", "spare is online")
 	mustBeAsItWas()
 
 	l.mustSay(recoverOnSpare("--yes", "--replace", "--no-backup"), 0, "without a backup", "hlctl apply -f homelab.yaml")
 	l.awaitOnline("pve1", "pve2", "pve3")
 	l.mustChangeNothing(l.spec)
-	l.mustBeStill(all, names(3)...)
+	l.mustBeStill(all, guestNames(3)...)
 }
 
 // After a fire, the two keys and one off-site file are left.
 func TestRecoverRestoresAClusterOnNewHosts(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	old := newLab(t, options{})
 	old.mustApply(old.spec, 0)
 	old.inGuest("k3s-1", "k3s kubectl label node k3s-1 photos=3000")
@@ -160,14 +160,14 @@ func TestRecoverRestoresAClusterOnNewHosts(t *testing.T) {
 	})
 	for _, name := range hosts { // what hosts add --replace does over SSH
 		token := decode[struct{ Token string }](l, 0, l.hlctl("token", "create", name, "--replace", "-o", "json")).Token
-		l.mustSay(l.pasted("echo "+token+" | hl-agent enrol --token - --controller "+l.net+".201:8402 --config "+l.path("hosts", name, "agent/agent.yaml")), 0)
+		l.mustSay(l.runPastedLine("echo "+token+" | hl-agent enrol --token - --controller "+l.net+".201:8402 --config "+l.path("hosts", name, "agent/agent.yaml")), 0)
 		l.fault("agent-start", name)
 	}
 
 	l.awaitOnline(hosts...)
 	l.mustTell(l.apply(l.spec), "hlctl k3s restore")
 	l.mustDo(0, "k3s", "restore", "before", "-f", l.spec, "--confirm", "homelab")
-	l.mustBeHealthy(names(3)...)
+	l.mustBeHealthy(guestNames(3)...)
 	l.mustSay(l.hlctl("exec", "k3s-2", "--", "k3s", "kubectl", "get", "node", "k3s-1", "-o", "json"), 0, "photos", "3000")
 	l.mustChangeNothing(l.spec)
 }

@@ -28,7 +28,7 @@ type interruptionSeries struct {
 }
 
 func TestRecreateSurvivesKills(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	const workerSteps = "save stop leave detach destroy create attach start boot join"
 	const serverSteps = "snapshot stop leave detach join"
 	series := []interruptionSeries{
@@ -41,15 +41,15 @@ func TestRecreateSurvivesKills(t *testing.T) {
 			{"destroy starts", "k3s-2", killInQM("qm", "destroy", nil)},
 			{"disk move starts", "k3s-3", killInQM("qm", "disk move", nil)},
 			{"create starts", "k3s-2", killInQM("qm", "create", nil)},
-			{"destroy has freed all volumes", "k3s-3", killInQM("qm", "destroy", locked)},
+			{"destroy has freed all volumes", "k3s-3", killInQM("qm", "destroy", isLockedByDestroy)},
 			{"destroy has freed a volume", "k3s-2", killInQM("qm", "destroy", fewerVolumes)},
 		}},
 	}
 	for _, victim := range []string{"agent", "controller"} {
 		series = append(series,
-			interruptionSeries{victim + " before a server's step", options{}, 3, killsAtSteps(victim, "step-started", serverSteps, names(3))},
-			interruptionSeries{victim + " after a worker's step", options{}, 1, killsAtSteps(victim, "step-done", workerSteps, names(3)[1:])},
-			interruptionSeries{victim + " before a worker's step", options{}, 1, killsAtSteps(victim, "step-started", workerSteps, names(3)[1:])},
+			interruptionSeries{victim + " before a server's step", options{}, 3, killsAtSteps(victim, "step-started", serverSteps, guestNames(3))},
+			interruptionSeries{victim + " after a worker's step", options{}, 1, killsAtSteps(victim, "step-done", workerSteps, guestNames(3)[1:])},
+			interruptionSeries{victim + " before a worker's step", options{}, 1, killsAtSteps(victim, "step-started", workerSteps, guestNames(3)[1:])},
 		)
 	}
 
@@ -59,11 +59,11 @@ func TestRecreateSurvivesKills(t *testing.T) {
 }
 
 func (s interruptionSeries) run(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, s.options)
 	l.spec = l.firstGuests(3, s.servers)
-	l.applyChanges(withDataDisks(names(3)...), withTimeout("unwellAfter", "3s"))
-	for _, guest := range names(3) {
+	l.applyChanges(withDataDisks(guestNames(3)...), withTimeout("unwellAfter", "3s"))
+	for _, guest := range guestNames(3) {
 		l.writeData(guest)
 	}
 
@@ -73,7 +73,7 @@ func (s interruptionSeries) run(t *testing.T) {
 			l.fault("guest-stop", i.guest)
 			i.apply(l, i.guest)
 			l.converge(l.spec)
-			checkRecreated(names(s.servers)...)
+			checkRecreated(guestNames(s.servers)...)
 		})
 	}
 }
@@ -102,7 +102,7 @@ func killInQM(victim, verb string, when func(*lab, portrait) bool) func(*lab, st
 	return func(l *lab, guest string) {
 		vm := l.portrait(guest)
 		driver, runs := l.driverPID(vm.host)
-		kill := l.killer(driver, runs)
+		kill := l.killFunc(driver, runs)
 		a := l.startApply(l.config, l.spec, nil)
 
 		pid := 0
@@ -122,7 +122,7 @@ func killInQM(victim, verb string, when func(*lab, portrait) bool) func(*lab, st
 		}
 
 		if victim == "qm" {
-			kill = l.killer(pid, true)
+			kill = l.killFunc(pid, true)
 		}
 		kill()
 		l.up()
@@ -134,7 +134,7 @@ func (l *lab) confFile(p portrait) string {
 	return l.host(p.host, "etc/pve/qemu-server", p.vmid+".conf")
 }
 
-func locked(l *lab, p portrait) bool {
+func isLockedByDestroy(l *lab, p portrait) bool {
 	text, _ := os.ReadFile(l.confFile(p))
 	return bytes.Contains(text, []byte("lock: destroyed"))
 }

@@ -21,20 +21,20 @@ type stuckServer struct {
 
 // Each host has another type of storage. The hosts' API ports are closed, and the controller has lost its store.
 func TestRecreateReplacesAStuckServer(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{})
 	apiPortIsWatched(l)
-	l.applyChanges(withDataDisks(names(3)...), withTimeout("unwellAfter", "5s"))
+	l.applyChanges(withDataDisks(guestNames(3)...), withTimeout("unwellAfter", "5s"))
 	for i, host := range l.hostNames() {
 		l.fault("api-close", host)
-		l.writeData(names(3)[i])
+		l.writeData(guestNames(3)[i])
 	}
 
 	l.stage("a lost store changes nothing", func(l *lab) {
-		before := l.still(names(3)...)
+		before := l.guestFingerprints(guestNames(3)...)
 		l.loseStore()
 		l.mustChangeNothing(l.spec)
-		l.mustBeStill(before, names(3)...)
+		l.mustBeStill(before, guestNames(3)...)
 	})
 
 	stuck := []stuckServer{{"guest-crash", 1, "crashed"}, {"guest-pause", 3, "paused"}, {"guest-hang", 1, "SSH"}, {"guest-stop", 2, "qmstop"}, {"kvm-hang", 3, "SSH"}}
@@ -53,18 +53,18 @@ func (s stuckServer) mustBeReplaced(l *lab) {
 	guest := fmt.Sprintf("k3s-%d", s.n)
 	others := slices.DeleteFunc([]int{1, 2, 3}, func(n int) bool { return n == s.n })
 	cluster := l.openEtcd("k3s-1")
-	witness := cluster.through(others[0])
+	witness := cluster.clientFor(others[0])
 	uids := cluster.nodeUIDs(witness)
 	addresses := l.guests()[guest].Addresses
 	checkRecreated := l.expectRecreation(guest, false)
 
 	l.fault(s.fault, guest)
-	l.agreeOnALeader(l.others(guest)...)
+	l.agreeOnALeader(l.guestsExcept(guest)...)
 	checkQuorum := l.watchQuorumOf(others...)
 	l.mustSay(l.hlctl("apply", "-f", l.spec, "--yes"), 0, s.cause, fmt.Sprint("VM 20", s.n))
 	checkQuorum()
 
-	checkRecreated(names(3)...)
+	checkRecreated(guestNames(3)...)
 	expect.DeepEqual(l.t, "addresses", l.guests()[guest].Addresses, addresses)
 	for name, uid := range cluster.nodeUIDs(witness) {
 		expect.Equal(l.t, name+" has a new Node", uid != uids[name], name == guest)
@@ -74,8 +74,8 @@ func (s stuckServer) mustBeReplaced(l *lab) {
 // expectRecreation returns a check that the guest has a new VM with its old identity and data, and that all else is as it is now.
 func (l *lab) expectRecreation(guest string, several bool) (check func(servers ...string)) {
 	before := l.portrait(guest)
-	others := l.others(guest)
-	rest := l.still(others...)
+	others := l.guestsExcept(guest)
+	rest := l.guestFingerprints(others...)
 
 	return func(servers ...string) {
 		l.t.Helper()
@@ -90,7 +90,7 @@ func (l *lab) expectRecreation(guest string, several bool) (check func(servers .
 }
 
 func TestRecreateKeepsDataDisks(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
 	l.applyChanges(withDataDisks("k3s-2"), func(d doc) {
 		at(d, "hosts", "pve2", "storage")["bulk"] = "local"
@@ -107,7 +107,7 @@ func TestRecreateKeepsDataDisks(t *testing.T) {
 }
 
 func recreateNeedsItsStorages(l *lab) {
-	before := l.keep("202")
+	before := l.snapshotVMs("202")
 	for _, c := range []struct{ fault, target, cause string }{
 		{"storage-off", "pve2/local-zfs", "storage local-zfs "},
 		{"storage-off", "pve2/local", "storage local "},
@@ -124,7 +124,7 @@ func recreateNeedsItsStorages(l *lab) {
 // A qm disk move that dies after it has renamed a volume leaves a configuration that names a missing volume.
 func recreateStopsAtAFailure(l *lab) {
 	checkRecreated := l.expectRecreation("k3s-2", false)
-	before := l.keep("202")
+	before := l.snapshotVMs("202")
 	file := l.dataFile("k3s-2")
 	astray := filepath.Join(filepath.Dir(file), "vm-299-disk-0")
 	expect.NoError(l.t, "os.Rename", os.Rename(file, astray))
@@ -154,7 +154,7 @@ func (l *lab) failAtDestroy(args ...string) {
 }
 
 func recreateFindsThePlaceholder(l *lab) {
-	server := l.still("k3s-1")
+	server := l.guestFingerprints("k3s-1")
 	l.failAtDestroy("guests", "recreate", "k3s-2")
 	l.destroyByHand("k3s-2")
 	l.loseStore()
@@ -168,7 +168,7 @@ func recreateFindsThePlaceholder(l *lab) {
 }
 
 func dataDisksOutliveTheirGuest(l *lab) {
-	without := l.edited(l.spec, func(d doc) { delete(at(d, "guests", "k3s-2"), "dataDisks") })
+	without := l.writeEditedSpec(l.spec, func(d doc) { delete(at(d, "guests", "k3s-2"), "dataDisks") })
 	l.mustBegin(l.mustApply(without, 0), "stop/pve2/k3s-2 detach/pve2/k3s-2 start/pve2/k3s-2")
 	l.mustChangeNothing(without)
 
@@ -176,7 +176,7 @@ func dataDisksOutliveTheirGuest(l *lab) {
 	l.mustDo(0, "guests", "delete", "k3s-2", "--destroy", "k3s-2")
 	l.mustApply(without, 0)
 
-	l.settles(l.spec, names(2)...)
+	l.mustSettleInOneApply(l.spec, guestNames(2)...)
 	l.mustHaveData("k3s-2")
 	l.mustHaveNoPlaceholder()
 	again, _ := l.plan(without)
@@ -185,7 +185,7 @@ func dataDisksOutliveTheirGuest(l *lab) {
 
 // The cluster keeps its data throughout, and the worker keeps its k3s.
 func TestRecreateKeepsTheClusterOfTheOnlyServer(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
 	l.mustApply(l.spec, 0)
 	l.tellEtcd("photos", "3000")
@@ -207,7 +207,7 @@ func TestRecreateKeepsTheClusterOfTheOnlyServer(t *testing.T) {
 		l.applyChanges(cloudInit(doc{"write_files": []doc{{"path": "/etc/first", "content": "x"}}}))
 		l.tellEtcd("photos", "3001")
 
-		l.finishThroughAKill("destroy/", names(2), "guests", "recreate", "k3s-1", "--destroy", "k3s-1")
+		l.finishThroughAKill("destroy/", guestNames(2), "guests", "recreate", "k3s-1", "--destroy", "k3s-1")
 		l.mustHaveBeenTold("photos", "3001")
 		l.inGuest("k3s-1", "test -e /etc/first")
 		l.inGuest("k3s-2", "test ! -e /etc/first")
@@ -218,9 +218,9 @@ func TestRecreateKeepsTheClusterOfTheOnlyServer(t *testing.T) {
 		l.mustSay(l.hlctl("status"), 0, "recreation: k3s-1 and k3s-2")
 		l.tellEtcd("photos", "3002")
 
-		l.finishThroughAKill("restore/", names(2), "guests", "recreate", "--outdated", "--destroy", "k3s-1")
+		l.finishThroughAKill("restore/", guestNames(2), "guests", "recreate", "--outdated", "--destroy", "k3s-1")
 		l.mustHaveBeenTold("photos", "3002")
-		for _, guest := range names(2) {
+		for _, guest := range guestNames(2) {
 			l.inGuest(guest, "test -e /etc/second")
 		}
 		l.mustChangeNothing(l.spec)

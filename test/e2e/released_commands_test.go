@@ -18,7 +18,7 @@ var (
 )
 
 func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	var current sync.Map // the help by command: all releases ask for the same
 	forEachRelease(t, func(t *testing.T, r release) {
 		commands, flags := r.mustStillOffer(&current, nil)

@@ -22,7 +22,7 @@ func (l *lab) dhcpClients() int {
 }
 
 func TestReleasedGuestsKeepTheirDHCPLeases(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	commits := listReleases(t)
 	if !sweepsAll() {
 		commits = commits[:1] // the newest release already sends the client ids of today
@@ -31,16 +31,16 @@ func TestReleasedGuestsKeepTheirDHCPLeases(t *testing.T) {
 	forReleases(t, commits, func(t *testing.T, r release) {
 		l := newReleasedLab(t, r)
 		add := func(guest string) {
-			l.spec = l.edited(l.spec, func(d doc) { at(d, "guests")[guest] = doc{"host": "pve1", "networks": []doc{{"network": "lan"}}} })
+			l.spec = l.writeEditedSpec(l.spec, func(d doc) { at(d, "guests")[guest] = doc{"host": "pve1", "networks": []doc{{"network": "lan"}}} })
 		}
-		l.spec = l.edited(l.spec, func(d doc) {
+		l.spec = l.writeEditedSpec(l.spec, func(d doc) {
 			at(d, "defaults")["memory"] = "1GiB"
 			at(d, "defaults", "timeouts")["soak"] = "1s"
 			at(d, "guests", "k3s-2")["networks"] = []doc{{"network": "lan"}}
 		})
 
 		add("old")
-		l.mustSay(l.old("apply", "-f", l.spec, "--yes"), 0)
+		l.mustSay(l.releasedHlctl("apply", "-f", l.spec, "--yes"), 0)
 
 		l.fault("controller-kill", "controller-1")
 		l.fault("controller-start", "controller-1")
@@ -56,7 +56,7 @@ func TestReleasedGuestsKeepTheirDHCPLeases(t *testing.T) {
 		l.mustPlanNothing()
 
 		add("new")
-		l.spec = l.edited(l.spec, func(d doc) {
+		l.spec = l.writeEditedSpec(l.spec, func(d doc) {
 			guests := at(d, "guests")
 			at(guests, "old")["was"] = "old"
 			guests["renamed"] = guests["old"]

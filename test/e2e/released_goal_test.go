@@ -9,15 +9,15 @@ import (
 
 // The release's controller is killed when the first host has its updates, and has not rebooted yet.
 func TestReleasedUpdateIsFinishedAfterAnUpgrade(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	forEachRelease(t, func(t *testing.T, r release) {
 		if !r.has(sinceUpdates) {
 			return
 		}
 		l := newReleasedLab(t, r)
-		spec := l.hasty(l.spec)
-		l.mustSay(l.old("apply", "-f", spec, "--yes"), 0)
-		machines := append(names(2), l.hostNames()...)
+		spec := l.withShortTimeouts(l.spec)
+		l.mustSay(l.releasedHlctl("apply", "-f", spec, "--yes"), 0)
+		machines := append(guestNames(2), l.hostNames()...)
 		l.publishUpdates("plain,kernel", machines...)
 		boots := l.countBoots()
 
@@ -34,6 +34,6 @@ func TestReleasedUpdateIsFinishedAfterAnUpgrade(t *testing.T) {
 		})
 		l.mustSay(l.hlctl("runs"), 0, "continued")
 		l.mustHaveBooted(boots(), machines...)
-		l.mustBeUpToDate(spec, names(2)...)
+		l.mustBeUpToDate(spec, guestNames(2)...)
 	})
 }

@@ -45,7 +45,7 @@ func (l *releasedLab) answers(all ...lists) printed {
 	got := printed{}
 	for _, commands := range all {
 		for command, text := range commands {
-			got[command] = l.answer(command, l.mustSay(l.old(strings.Fields(command+" -o json")...), 0, text))
+			got[command] = l.answer(command, l.mustSay(l.releasedHlctl(strings.Fields(command+" -o json")...), 0, text))
 		}
 	}
 	return got
@@ -54,7 +54,7 @@ func (l *releasedLab) answers(all ...lists) printed {
 // answer decodes what a command has printed. It also decodes the text of a resolved Spec, which may gain keys but must lose none.
 func (l *releasedLab) answer(command string, r result) any {
 	l.t.Helper()
-	values := l.decoded(r)
+	values := l.decodeValues(r)
 	if command != "spec --resolved" {
 		return values
 	}
@@ -68,8 +68,8 @@ func (l *releasedLab) answer(command string, r result) any {
 	return values
 }
 
-// decoded reads the JSON of a command as a list, because some print one value on each line.
-func (l *releasedLab) decoded(r result) any {
+// decodeValues reads the JSON of a command as a list, because some print one value on each line.
+func (l *releasedLab) decodeValues(r result) any {
 	l.t.Helper()
 	var values []any
 	for in := json.NewDecoder(strings.NewReader(l.mustSay(r, 0).stdout)); in.More(); {
@@ -90,19 +90,19 @@ func (l *releasedLab) mustStillAnswer(earlier printed) {
 	l.t.Helper()
 	for _, command := range slices.Sorted(maps.Keys(earlier)) {
 		args := strings.Fields(command + " -o json")
-		for which, hlctl := range map[string]func(...string) result{"old": l.old, "current": l.hlctl} {
+		for which, hlctl := range map[string]func(...string) result{"old": l.releasedHlctl, "current": l.hlctl} {
 			// A new agent reads the pending packages in the background.
 			l.eventually("the "+which+" hlctl "+command+" has lost nothing", func() (bool, string) {
-				lost := losses("", earlier[command], l.answer(command, hlctl(args...)), changing[command])
+				lost := lostFields("", earlier[command], l.answer(command, hlctl(args...)), changing[command])
 				return len(lost) == 0, strings.Join(lost, "\n")
 			})
 		}
 	}
 }
 
-// losses says what decoded JSON has lost. It may gain fields and entries, and a list may have another order.
+// lostFields says what decoded JSON has lost. It may gain fields and entries, and a list may have another order.
 // In and below the fields in changing, only names and types count.
-func losses(path string, was, now any, changing []string) (lost []string) {
+func lostFields(path string, was, now any, changing []string) (lost []string) {
 	changes := slices.ContainsFunc(strings.Split(strings.ReplaceAll(path, "[]", ""), "."), func(field string) bool { return slices.Contains(changing, field) })
 	if changes && (was == nil || now == nil) {
 		return nil
@@ -115,7 +115,7 @@ func losses(path string, was, now any, changing []string) (lost []string) {
 	case doc:
 		for _, field := range slices.Sorted(maps.Keys(was)) {
 			if value, ok := now.(doc)[field]; ok {
-				lost = append(lost, losses(path+"."+field, was[field], value, changing)...)
+				lost = append(lost, lostFields(path+"."+field, was[field], value, changing)...)
 			} else {
 				lost = append(lost, path+"."+field+" is gone")
 			}
@@ -139,7 +139,7 @@ func losses(path string, was, now any, changing []string) (lost []string) {
 func lossesOfEntry(path string, was any, list []any, changing []string) []string {
 	fewest := []string{fmt.Sprintf("%s has lost %v", path, was)}
 	for i, now := range list {
-		if lost := losses(path, was, now, changing); i == 0 || len(lost) < len(fewest) {
+		if lost := lostFields(path, was, now, changing); i == 0 || len(lost) < len(fewest) {
 			fewest = lost
 		}
 		if len(fewest) == 0 {
@@ -162,7 +162,7 @@ func TestReleasedJSONComparisonFindsLosses(t *testing.T) {
 		if err := json.Unmarshal([]byte("["+was+","+now+"]"), &both); err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Join(losses("", both[0], both[1], []string{"age"}), "; "); got != want {
+		if got := strings.Join(lostFields("", both[0], both[1], []string{"age"}), "; "); got != want {
 			t.Errorf("%s: got %q, want %q", now, got, want)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 const sinceLabFolders = "c594e4f"
 
 func TestReleasedLabFolderStillWorks(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	forEachRelease(t, func(t *testing.T, r release) {
 		if !r.has(sinceLabFolders) {
 			return

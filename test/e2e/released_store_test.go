@@ -54,7 +54,7 @@ func (l *releasedLab) mustDecodeAllRecords() {
 		if err := json.Unmarshal(data, &was); err != nil {
 			l.t.Fatalf("record %s is not JSON: %v", key, err)
 		}
-		if lost := losses(key, was, tables[prefix][name], nil); len(lost) > 0 {
+		if lost := lostFields(key, was, tables[prefix][name], nil); len(lost) > 0 {
 			l.t.Errorf("the current controller does not read all of %s:\n  %s", data, strings.Join(lost, "\n  "))
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 // A fleet of each release is upgraded: the controller first, then the agents. Each part needs the one before.
 func TestReleasedFleetIsUpgraded(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	forEachRelease(t, func(t *testing.T, r release) {
 		l := newReleasedLab(t, r)
 		metrics := l.listenForScrapes()
@@ -37,16 +37,16 @@ func TestReleasedFleetIsUpgraded(t *testing.T) {
 		l.mustStillAnswer(backedUp)
 		l.mustStillAnswer(stored)
 		l.enrol(bin, "pve8", token)
-		l.mustSay(l.old("resume"), 0)
+		l.mustSay(l.releasedHlctl("resume"), 0)
 		l.mustPlanNothing()
 
 		t.Log("the old hlctl recreates a server through the old agents")
 		before := l.generationOf("k3s-2")
-		l.mustSay(l.old("guests", "recreate", "k3s-2", "--destroy", "k3s-2", "--yes"), 0)
+		l.mustSay(l.releasedHlctl("guests", "recreate", "k3s-2", "--destroy", "k3s-2", "--yes"), 0)
 		if l.generationOf("k3s-2") == before {
 			t.Errorf("k3s-2 was not recreated: its generation is still %s", before)
 		}
-		l.mustBeHealthy(names(3)...)
+		l.mustBeHealthy(guestNames(3)...)
 		l.mustPlanNothing()
 
 		t.Log("the current agents open their state")
@@ -58,7 +58,7 @@ func TestReleasedFleetIsUpgraded(t *testing.T) {
 		l.awaitHosts()
 		l.mustStillAnswer(observed)
 		l.mustPlanNothing()
-		l.mustSay(l.old("guests", "restart", "k3s-1", "--yes"), 0) // metrics of steps begin with the first step
+		l.mustSay(l.releasedHlctl("guests", "restart", "k3s-1", "--yes"), 0) // metrics of steps begin with the first step
 		metrics.mustStillExist(scraped)
 
 		if r.has(sinceBackups) {
@@ -85,7 +85,7 @@ func TestReleasedFleetIsUpgraded(t *testing.T) {
 // liveWithTheRelease creates a cluster of three servers, and has the release store something of each kind.
 func (l *releasedLab) liveWithTheRelease() {
 	l.t.Helper()
-	l.spec = l.edited(l.spec, func(d doc) {
+	l.spec = l.writeEditedSpec(l.spec, func(d doc) {
 		at(d, "defaults")["memory"] = "2GiB"
 		at(d, "defaults", "timeouts")["soak"] = "1s"
 		at(d, "guests", "k3s-2")["k3s"] = doc{"role": "server"}
@@ -98,26 +98,26 @@ func (l *releasedLab) liveWithTheRelease() {
 		at(d, "guests")["k3s-3"] = third
 	})
 
-	l.mustSay(l.old("apply", "-f", l.spec, "--yes"), 0)
+	l.mustSay(l.releasedHlctl("apply", "-f", l.spec, "--yes"), 0)
 	if l.release.has(sinceNewSpec) {
-		l.aside = l.edited(l.spec, func(d doc) {
+		l.aside = l.writeEditedSpec(l.spec, func(d doc) {
 			d["name"] = "aside"
 			d["vmids"] = "301-399"
 			d["guests"] = doc{"aside-1": doc{"k3s": doc{"role": "server"}, "host": "pve2", "networks": []doc{{"network": "lan", "ip": l.net + ".104/24"}}}}
 		})
-		l.mustSay(l.old("apply", "-f", l.aside, "--yes", "--new-spec", "aside"), 0)
-		l.mustSay(l.old("apply", "-f", l.spec, "--yes", "--new-spec", "homelab"), 0)
+		l.mustSay(l.releasedHlctl("apply", "-f", l.aside, "--yes", "--new-spec", "aside"), 0)
+		l.mustSay(l.releasedHlctl("apply", "-f", l.spec, "--yes", "--new-spec", "homelab"), 0)
 	}
 
-	l.mustSay(l.old("k3s", "snapshot", "--yes"), 0)
+	l.mustSay(l.releasedHlctl("k3s", "snapshot", "--yes"), 0)
 	l.enrol(l.release.bin, "pve9", l.oldToken("pve9"))
-	l.mustSay(l.old("trust", "revoke", "agent@pve9"), 0)
-	l.mustSay(l.old("pause"), 0)
+	l.mustSay(l.releasedHlctl("trust", "revoke", "agent@pve9"), 0)
+	l.mustSay(l.releasedHlctl("pause"), 0)
 }
 
 func (l *releasedLab) oldToken(host string) string {
 	l.t.Helper()
-	return decode[struct{ Token string }](l.lab, 0, l.old("token", "create", host, "--address", l.net+".9", "-o", "json")).Token
+	return decode[struct{ Token string }](l.lab, 0, l.releasedHlctl("token", "create", host, "--address", l.net+".9", "-o", "json")).Token
 }
 
 // enrol gets a certificate for a further host, with the hl-agent in a folder. That agent is never started.
@@ -139,8 +139,8 @@ func (l *releasedLab) oldBackup() string {
 		return ""
 	}
 	dir := l.t.TempDir()
-	l.mustSay(l.old("backup", "create"), 0)
-	l.mustSay(l.old("backup", "get", "--dir", dir), 0)
+	l.mustSay(l.releasedHlctl("backup", "create"), 0)
+	l.mustSay(l.releasedHlctl("backup", "get", "--dir", dir), 0)
 	files, err := os.ReadDir(dir)
 	if err != nil {
 		l.t.Fatalf("os.ReadDir: %v", err)
@@ -186,5 +186,5 @@ func (l *releasedLab) awaitHosts() {
 func (l *releasedLab) mustPlanNothing() {
 	l.t.Helper()
 	l.mustSay(l.hlctl("plan", "-f", l.spec), 0, "nothing to do")
-	l.mustSay(l.old("plan", "-f", l.spec), 0, "nothing to do")
+	l.mustSay(l.releasedHlctl("plan", "-f", l.spec), 0, "nothing to do")
 }

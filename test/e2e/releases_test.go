@@ -142,8 +142,8 @@ func newReleasedLab(t *testing.T, r release) *releasedLab {
 	return l
 }
 
-// old runs the release's hlctl.
-func (l *releasedLab) old(args ...string) result {
+// releasedHlctl runs the release's hlctl.
+func (l *releasedLab) releasedHlctl(args ...string) result {
 	l.t.Helper()
 	return runFrom(l.t, l.release.bin, "hlctl", append([]string{"--config", l.config}, args...)...)
 }

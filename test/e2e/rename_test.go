@@ -11,12 +11,12 @@ import (
 
 // The VM of a renamed guest still names the snippets of its old name, and Proxmox does not migrate those files.
 func TestRenameKeepsTheVM(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
 	l.applyChanges(withoutCluster, sameStorage)
-	l.changeSpec(renaming("k3s-1", "web"), withGuestKeys("web", doc{"disk": "9GiB"}))
-	l.changeSpec(renaming("k3s-2", "files"), withGuestKeys("files", doc{"host": "pve1"}))
-	l.settles(l.spec, "web", "files")
+	l.changeSpec(withRenamedGuest("k3s-1", "web"), withGuestKeys("web", doc{"disk": "9GiB"}))
+	l.changeSpec(withRenamedGuest("k3s-2", "files"), withGuestKeys("files", doc{"host": "pve1"}))
+	l.mustSettleInOneApply(l.spec, "web", "files")
 
 	l.stage("the hostname changes only with a recreation", func(l *lab) {
 		l.mustDo(0, "guests", "restart", "web")

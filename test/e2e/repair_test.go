@@ -8,7 +8,7 @@ import (
 )
 
 func TestRepairFollowsThePolicy(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
 	l.applyChanges(withTimeout("unwellAfter", "3s"), withGuestKeys("k3s-2", doc{"onUnhealthy": "repair"}))
 
@@ -21,7 +21,7 @@ func TestRepairFollowsThePolicy(t *testing.T) {
 
 func repairRestartsK3s(l *lab) {
 	l.inGuest("k3s-1", "systemctl stop k3s")
-	a := l.settles(l.spec, names(2)...)
+	a := l.mustSettleInOneApply(l.spec, guestNames(2)...)
 	l.mustBegin(a, "restart/pve1/k3s-1")
 	l.mustTell(a, "k3s log")
 }
@@ -30,12 +30,12 @@ func repairKeepsTheVM(l *lab) {
 	before := l.portrait("k3s-2")
 	l.fault("guest-stop", "k3s-2")
 	l.mustSay(l.hlctl("apply", "-f", l.spec, "--yes"), 0, "k3s-2 started")
-	l.mustBeHealthy(names(2)...)
+	l.mustBeHealthy(guestNames(2)...)
 
 	l.fault("guest-hang", "k3s-2")
 	l.mustSay(l.hlctl("exec", "k3s-2", "--", "true"), 255, "ssh at "+l.net+".102", "guest agent")
 	l.mustBegin(l.converge(l.spec), "reset/pve2/k3s-2")
-	l.mustBeHealthy(names(2)...)
+	l.mustBeHealthy(guestNames(2)...)
 	before.mustBeUnchanged(l, "k3s-2")
 }
 
@@ -45,7 +45,7 @@ func repairIgnoresSSH(l *lab) {
 		l.awaitHealth("k3s-2", "unwell")
 		l.mustRefuse(l.spec, "k3s-2", c.advice)
 		l.fault(c.fault, "k3s-2", "off")
-		l.mustBeHealthy(names(2)...)
+		l.mustBeHealthy(guestNames(2)...)
 	}
 }
 
@@ -74,7 +74,7 @@ func repairRunsUnattended(l *lab) {
 		runs := l.hlctl("runs").stdout
 		return strings.Contains(runs, "heal"), runs
 	})
-	l.mustBeHealthy(names(2)...)
+	l.mustBeHealthy(guestNames(2)...)
 	before.mustBeMadeAnew(l, "k3s-2", false)
 	l.mustBeClean("k3s-1")
 }

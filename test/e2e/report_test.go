@@ -15,7 +15,7 @@ import (
 const secretMarker = "zebra"
 
 func TestReportContainsNoSecret(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{hosts: 2, more: realNodeGrace})
 	refuser := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "zebraanswer "+r.RequestURI, http.StatusForbidden)
@@ -35,7 +35,7 @@ mqtt: {broker: "mqtt://`+address+`", username: zebramqttuser, passwordFile: `+fi
 metrics: {listen: "`+l.net+`.201:8411", tokenFile: `+file("metrics", strings.Repeat("zebrametrics", 4))+`}`)
 	l.awaitOnline("pve1", "pve2")
 
-	spec := l.hasty(l.spec, func(d doc) {
+	spec := l.withShortTimeouts(l.spec, func(d doc) {
 		at(d, "defaults", "timeouts")["verify"] = "10s"
 		at(d, "defaults")["cloudInit"] = doc{"write_files": []doc{{"path": "/etc/key", "content": "zebracloudinit"}}}
 		at(d, "guests", "k3s-1")["verify"] = []string{"echo zebraoutput; test zebraverify = open"}
@@ -86,7 +86,7 @@ metrics: {listen: "`+l.net+`.201:8411", tokenFile: `+file("metrics", strings.Rep
 	check([]string{"zebraverify", "zebraoutput", "zebralog", "zebrafolder", "zebrabucket"},
 		"| verify-failed |", "| cloud-init-failed |", "| backup-overdue |", "verify k3s-1 on pve1: …: exit 1", "| pve1 | local | dir |", "| v1.35.0+k3s1 |")
 
-	l.apply(l.edited(spec, func(d doc) {
+	l.apply(l.writeEditedSpec(spec, func(d doc) {
 		delete(at(d, "guests", "k3s-1"), "verify")
 		at(d, "images")["other"] = doc{
 			"url": "http://me:zebraimage@" + address + "/zebrapath.img?token=zebraquery", "mirrors": []string{refuser.URL + "/zebramirror.img"}, "sha256": strings.Repeat("ab", 32),

@@ -52,12 +52,12 @@ func (l *lab) mustWorkWithAgentToken(spec string) {
 }
 
 func TestRestoreKeepsStaticPodsAndLogins(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	const stages = "halt-stop clean-config clean-keep clean-place clean-install clean-retire clean-finish clean-forget clean-clean " +
 		"restore-config restore-token restore-install restore-snapshot restore-restore join-config join-install"
 	for _, stage := range sample(strings.Fields(stages), 1) {
 		t.Run(stage, func(t *testing.T) {
-			begin(t)
+			runInParallel(t)
 			l := newSteadyLab(t, options{hosts: 1})
 			spec := l.adoptWithAgentToken(l.hlctl, "--secrets-encryption")
 			l.inGuest("control", addOwnFiles+" && systemctl stop k3s")
@@ -85,12 +85,12 @@ func TestRestoreKeepsStaticPodsAndLogins(t *testing.T) {
 }
 
 func TestRestoreOfAnOlderReleaseIsFinished(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	r := buildRelease(t, lastToUninstall)
 	for _, step := range sample([]string{"halt", "clean", "restore"}, 1) {
 		t.Run(step, func(t *testing.T) {
 			l := newReleasedLab(t, r)
-			spec := l.adoptWithAgentToken(l.old)
+			spec := l.adoptWithAgentToken(l.releasedHlctl)
 
 			reached := func(e eventDoc) bool {
 				isChange := e.Call != nil && slices.Contains([]string{"stop", "clean", "restore"}, e.Call.Args[0])
@@ -113,10 +113,10 @@ func TestRestoreOfAnOlderReleaseIsFinished(t *testing.T) {
 }
 
 func TestRestoreRefusesAnAgentThatWouldLoseALogin(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	r := buildRelease(t, lastToUninstall)
 	l := newReleasedLab(t, r)
-	spec := l.adoptWithAgentToken(l.old)
+	spec := l.adoptWithAgentToken(l.releasedHlctl)
 	l.inGuest("control", addOwnFiles)
 
 	l.fault("controller-kill", "controller-1")

@@ -11,7 +11,7 @@ import (
 
 // All nodes but k3s-1 miss a restore, and form the old cluster again. Each fix leaves one cluster.
 func TestRestoreReachesNodesThatMissedIt(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	type wayOut struct {
 		name  string
 		hosts int
@@ -26,14 +26,14 @@ func TestRestoreReachesNodesThatMissedIt(t *testing.T) {
 		{"the user keeps the old cluster", 3, func(l *lab) { discardClusterOf(l, "k3s-1") }},
 	}, 1) {
 		t.Run(way.name, func(t *testing.T) {
-			begin(t)
+			runInParallel(t)
 			l := newSteadyLab(t, options{hosts: way.hosts, standalone: true})
 			l.changeSpec(withTimeout("unwellAfter", "3s"))
-			l.missRestore(l.spec, names(way.hosts)[1:]...)
+			l.missRestore(l.spec, guestNames(way.hosts)[1:]...)
 
 			way.join(l)
-			l.mustBeHealthy(names(way.hosts)...)
-			l.mustBeClean(names(3)...)
+			l.mustBeHealthy(guestNames(way.hosts)...)
+			l.mustBeClean(guestNames(3)...)
 			l.mustChangeNothing(l.spec)
 		})
 	}
@@ -49,7 +49,7 @@ func joinByTheRecords(l *lab) {
 	backup := filepath.Join(l.t.TempDir(), "etcd")
 	l.whileK3sStops("k3s-3", func() error { return os.CopyFS(backup, os.DirFS(db)) })
 	l.tellEtcd("later", "yes")
-	l.mustBeHealthy(names(4)...)
+	l.mustBeHealthy(guestNames(4)...)
 
 	l.whileK3sStops("k3s-3", func() error {
 		if err := os.RemoveAll(db); err != nil {
@@ -72,7 +72,7 @@ func discardClusterOf(l *lab, server string) {
 	l.eventually("apply refuses", func() (bool, string) {
 		a := l.apply(l.spec)
 		l.mustTouchNothing(a)
-		return strings.Contains(a.told(), "to keep the cluster of k3s-1: hlctl k3s rejoin k3s-2"), a.told()
+		return strings.Contains(a.allText(), "to keep the cluster of k3s-1: hlctl k3s rejoin k3s-2"), a.allText()
 	})
 	l.awaitStatus("The cluster is split", "hlctl k3s rejoin k3s-1")
 	l.mustDo(0, "k3s", "rejoin", server)
@@ -83,7 +83,7 @@ func (l *lab) missRestore(spec string, guests ...string) {
 	l.t.Helper()
 	l.mustApply(spec, 0)
 	l.mustDo(0, "k3s", "snapshot", "--name", "one")
-	off := l.edited(spec, func(d doc) {
+	off := l.writeEditedSpec(spec, func(d doc) {
 		for _, g := range guests {
 			host := strings.Replace(g, "k3s-", "pve", 1)
 			at(at(d, "hosts"), host)["enabled"] = false

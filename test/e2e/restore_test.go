@@ -12,7 +12,7 @@ import (
 )
 
 func TestRestoreBringsBackThreeServers(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{})
 	l.applyChanges(withK3sKeys(doc{"config": doc{"etcd-s3": true}}))
 	l.tellEtcd("photos", "3000")
@@ -31,7 +31,7 @@ func TestRestoreBringsBackThreeServers(t *testing.T) {
 // mustBeRestored wants the guests to be one healthy cluster with the data of the snapshot.
 func (l *lab) mustBeRestored(guests int) {
 	l.t.Helper()
-	l.mustBeHealthy(names(guests)...)
+	l.mustBeHealthy(guestNames(guests)...)
 	l.mustHaveBeenTold("photos", "3000")
 	l.mustChangeNothing(l.spec)
 }
@@ -49,7 +49,7 @@ func snapshotAfterARotation(l *lab) {
 	if a := l.mustApply(l.spec, 0); strings.Contains(a.String(), token) {
 		l.t.Errorf("the token is shown: %s", a)
 	}
-	for _, guest := range names(3) {
+	for _, guest := range guestNames(3) {
 		if r := l.hlctl("exec", guest, "--", "sudo", "grep", "-q", token, "/etc/rancher/k3s/token"); r.exit != 0 {
 			l.t.Errorf("%s would start with the old token", guest)
 		}
@@ -74,18 +74,18 @@ func restoreChecksFirst(l *lab) {
 	l.mustSay(l.hlctl(append(restoreBefore, "--yes")...), 1, "SHA-256", "decrypt")
 	flip("pve2", ".token", inPassword)
 
-	withoutBinary := l.edited(l.spec, withK3sKeys(doc{"version": nextK3sPatch}))
+	withoutBinary := l.writeEditedSpec(l.spec, withK3sKeys(doc{"version": nextK3sPatch}))
 	l.mustTell(l.mustDo(3, append(restoreBefore, "-f", withoutBinary)...), "k3s.source.binary")
 
-	l.mustBeHealthy(names(3)...)
+	l.mustBeHealthy(guestNames(3)...)
 	l.mustHaveBeenTold("photos", "none")
 }
 
 func TestRestoreSurvivesKills(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	for _, hosts := range sample([]int{4, 2}, 1) {
 		t.Run(fmt.Sprint(hosts, " nodes"), func(t *testing.T) {
-			begin(t)
+			runInParallel(t)
 			l := newSteadyLab(t, options{hosts: hosts})
 			l.mustApply(l.spec, 0)
 			l.tellEtcd("photos", "3000")
@@ -106,7 +106,7 @@ func TestRestoreSurvivesKills(t *testing.T) {
 				t.Errorf("want the server's data from before two restores in:\n%s", kept)
 			}
 			restore("all servers are destroyed", func(l *lab) {
-				l.destroyByHand(names(hosts - 1)...)
+				l.destroyByHand(guestNames(hosts - 1)...)
 				l.mustTell(l.apply(l.spec), "hlctl k3s restore")
 				l.mustResume("restore join", restoreBefore...)
 			})
@@ -123,7 +123,7 @@ func restoreWithoutHlctl(l *lab) {
 // restoreWithoutController also crashes a node if the controller dies while the old data is being moved away.
 func restoreWithoutController(l *lab, verb string) {
 	l.killIn(verb, startOfStep(verb+"/"), func(*applying) func(eventDoc) {
-		kill := l.killer(l.controllerPID("controller-1"))
+		kill := l.killFunc(l.controllerPID("controller-1"))
 		return func(eventDoc) {
 			kill()
 			if verb == "clean" {

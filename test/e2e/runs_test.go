@@ -13,7 +13,7 @@ import (
 
 // A qm that hangs keeps a run inside its step for as long as the test needs.
 func TestRunIsExclusiveAndCanBeInterrupted(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 1, controllers: 2})
 	l.applyChanges(withoutCluster)
 
@@ -43,8 +43,8 @@ func (l *lab) startStuckCreation(guest string) *applying {
 }
 
 func runExcludesOthers(l *lab) {
-	before := l.keep("201")
-	second := l.through(2)
+	before := l.snapshotVMs("201")
+	second := l.configForController(2)
 	first := l.startStuckCreation("web")
 
 	for _, other := range []*applying{
@@ -79,7 +79,7 @@ func runStopsAtCtrlC(l *lab) {
 	l.mustHave("db", "scsi0")
 	l.mustHavePower("db", "stopped")
 
-	l.settles(l.spec, "k3s-1", "web", "db")
+	l.mustSettleInOneApply(l.spec, "k3s-1", "web", "db")
 	l.mustHaveNoIntent("pve1")
 }
 

@@ -77,7 +77,7 @@ func secretUntold(l *lab, processes []string, a applied) string {
 			l.t.Errorf("a process had the token: %q", strings.ReplaceAll(p, secret, "SECRET"))
 		}
 	}
-	if strings.Contains(a.String()+a.told(), secret) {
+	if strings.Contains(a.String()+a.allText(), secret) {
 		l.t.Error("apply printed the token")
 	}
 	return secret

@@ -66,8 +66,8 @@ func (l *lab) fromTheInternet(d doc) {
 	at(d, "networks", "lan")["range"] = l.net + ".20-" + l.net + ".49"
 }
 
-// belongings lists the VMs, volumes, snippets and etcd snapshots on some hosts.
-func (l *lab) belongings(hosts ...string) (all []string) {
+// listResources lists the VMs, volumes, snippets and etcd snapshots on some hosts.
+func (l *lab) listResources(hosts ...string) (all []string) {
 	for _, host := range hosts {
 		for _, pattern := range []string{l.path("pmxcfs", "nodes", host, "qemu-server", "*"), l.host(host, "root", "var", "lib", "vz", "snippets", "*")} {
 			files, _ := filepath.Glob(pattern)
@@ -83,7 +83,7 @@ func (l *lab) belongings(hosts ...string) (all []string) {
 
 func (l *lab) mustHaveAsBefore(before []string, hosts ...string) {
 	l.t.Helper()
-	if diff := cmp.Diff(before, l.belongings(hosts...)); diff != "" {
+	if diff := cmp.Diff(before, l.listResources(hosts...)); diff != "" {
 		l.t.Errorf("-before +after the selftest:\n%s", diff)
 	}
 	l.eventually("status forgets the selftest", func() (bool, string) {
@@ -94,17 +94,17 @@ func (l *lab) mustHaveAsBefore(before []string, hosts ...string) {
 
 // No Spec has been applied yet, and the user's file has what the test must not take.
 func TestSelftestWorksOnANewHostWith4GiBToSpare(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{hosts: 1})
 	l.patience = 5 * hangLimit
-	spec := l.hasty(l.spec, l.fromTheInternet, func(d doc) {
+	spec := l.withShortTimeouts(l.spec, l.fromTheInternet, func(d doc) {
 		at(d, "hosts", "pve1")["reserve"] = doc{"memory": "12GiB"}
 		at(d, "defaults")["cloudInit"] = doc{"runcmd": []string{"false"}}
 		at(d, "guests", "k3s-1")["pci"] = []string{"0000:99:00.0"}
 		at(d, "k3s")["endpoint"] = doc{"vip": l.net + ".1"}
 	})
 
-	before := l.belongings("pve1")
+	before := l.listResources("pve1")
 	report := filepath.Join(t.TempDir(), "report.md")
 	l.mustSay(l.hlctl("selftest", "-f", spec), 1, "pve1 3 4 GiB 24 GiB on local", "v1.34.3+k3s1, then v1.35.0+k3s1", "confirm with --yes")
 	l.mustSay(l.hlctl("selftest", "-f", spec, "pve9"), 1, "there is no host pve9")
@@ -132,7 +132,7 @@ func TestSelftestWorksOnANewHostWith4GiBToSpare(t *testing.T) {
 }
 
 func TestSelftestRowsFailUnderTheirFaults(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	for i, c := range []struct {
 		fault []string
 		says  string
@@ -153,7 +153,7 @@ func TestSelftestRowsFailUnderTheirFaults(t *testing.T) {
 		}
 
 		t.Run(selftestRows[i], func(t *testing.T) {
-			begin(t)
+			runInParallel(t)
 			l := newLab(t, options{hosts: 1})
 			cause := func() { l.fault(c.fault[0], c.fault[1], c.fault[2:]...) }
 			if i == 0 {
@@ -172,7 +172,7 @@ func TestSelftestRowsFailUnderTheirFaults(t *testing.T) {
 					cause()
 				}
 				return len(states) <= i || len(states) == len(selftestRows)
-			}, "-f", l.hasty(l.spec, l.fromTheInternet))
+			}, "-f", l.withShortTimeouts(l.spec, l.fromTheInternet))
 
 			want := append(slices.Repeat([]string{"passed"}, i), "failed")
 			if len(states) <= i || !slices.Equal(states[:i+1], want) || !strings.Contains(inOneLine(output), c.says) {
@@ -196,10 +196,10 @@ func (l *lab) clearOnbootOf(guest string) {
 }
 
 func TestSelftestLeavesAClusterInUseAlone(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{hosts: 2})
 	told := l.receiveNotifications("")
-	l.spec = l.edited(l.spec, func(d doc) {
+	l.spec = l.writeEditedSpec(l.spec, func(d doc) {
 		l.fromTheInternet(d)
 		d["heal"] = "auto"
 		at(d, "defaults")["memory"] = "2GiB"
@@ -218,7 +218,7 @@ func killedSelftestIsCleanedUp(l *lab, told func() []string) {
 	hosts := l.hostNames()
 	l.mustDo(0, "k3s", "snapshot") // so that no scheduled one is due
 	l.mustSay(l.hlctl("backup", "create"), 0)
-	before := l.belongings(hosts...)
+	before := l.listResources(hosts...)
 	calls := len(l.calls())
 	messages := len(told())
 	boots := l.countBoots()

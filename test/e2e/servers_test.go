@@ -16,7 +16,7 @@ import (
 
 // The servers share a virtual IP, which must follow them. k3s-3 has the volumes of its pods on a disk of their own.
 func TestServersLeaveAndJoin(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{})
 	const device = "/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_drive-scsi1"
 	mount := doc{
@@ -55,17 +55,17 @@ func (l *lab) hasVIP(guest string) bool {
 
 // kube-vip outlives k3s.
 func virtualIPFailsOver(l *lab) {
-	first := l.awaitVIPOwner(names(3)...)
+	first := l.awaitVIPOwner(guestNames(3)...)
 	l.inGuest(first, "systemctl stop k3s")
-	second := l.awaitVIPOwner(l.others(first)...)
+	second := l.awaitVIPOwner(l.guestsExcept(first)...)
 	l.mustBegin(l.converge(l.spec), "restart/")
-	l.mustBeHealthy(names(3)...)
+	l.mustBeHealthy(guestNames(3)...)
 
 	host := l.confOf(second).host
 	l.fault("host-off", host)
-	l.awaitVIPOwner(l.others(second)...)
+	l.awaitVIPOwner(l.guestsExcept(second)...)
 	l.fault("host-on", host, "20m", "0s")
-	l.mustBeHealthy(names(3)...)
+	l.mustBeHealthy(guestNames(3)...)
 }
 
 func serverRejoins(l *lab) {
@@ -82,8 +82,8 @@ func serverRejoins(l *lab) {
 }
 
 func serversLeave(l *lab) {
-	owner := l.awaitVIPOwner(names(3)...)
-	rest := l.others(owner)
+	owner := l.awaitVIPOwner(guestNames(3)...)
+	rest := l.guestsExcept(owner)
 	uid := l.uidOf(rest[0], owner)
 	checkQuorum := l.watchQuorumOf(1, 2, 3)
 

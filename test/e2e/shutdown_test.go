@@ -12,7 +12,7 @@ import (
 // A node's kubelet ends the pods when homelab or Proxmox shuts it down. A node from before the hook gets it with
 // its next restart. The hook yields to a setting of the user's, and goes with k3s.
 func TestShutdownStopsPodsInOrder(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
 	l.mustApply(l.spec, 0)
 
@@ -33,7 +33,7 @@ func TestShutdownStopsPodsInOrder(t *testing.T) {
 	}
 
 	l.inGuest("k3s-2", "rm "+files+" "+hook+"; systemctl restart k3s-agent")
-	l.mustBeHealthy(names(2)...)
+	l.mustBeHealthy(guestNames(2)...)
 	l.mustChangeNothing(l.spec)
 	if !inhibits("k3s-1") {
 		t.Error("the kubelet of the new node does not delay a shutdown")
@@ -62,8 +62,8 @@ func TestShutdownStopsPodsInOrder(t *testing.T) {
 	mustHave("k3s-2", files, 2)
 
 	l.inGuest("k3s-1", own+"/etc/own.yaml")
-	l.mustBeHealthy(names(2)...)
-	l.mustApply(l.edited(l.spec, func(d doc) {
+	l.mustBeHealthy(guestNames(2)...)
+	l.mustApply(l.writeEditedSpec(l.spec, func(d doc) {
 		at(d, "k3s")["servers"] = doc{"config": doc{"kubelet-arg": []string{"config=/etc/own.yaml"}}}
 	}), 0)
 	mustHave("k3s-1", files, 0)

@@ -55,8 +55,8 @@ func newSiteOf(t *testing.T, base string, hosts int, more ...string) *site {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fmt.Fprintln(undertaker, top)
-	t.Cleanup(func() { buryGroups(t, top); removeAll(top); fmt.Fprintln(undertaker, "-"+top) })
+	fmt.Fprintln(reaper, top)
+	t.Cleanup(func() { removeControlGroups(t, top); removeAll(top); fmt.Fprintln(reaper, "-"+top) })
 
 	s := &site{top: top, lab: &lab{t: t, dir: filepath.Join(top, "lab"), net: siteNet, home: filepath.Join(top, "home")}}
 	for _, dir := range []string{"lab", "bin", "base", "home", "home/.ssh"} {
@@ -109,7 +109,7 @@ func (s *site) open(base string) {
 	}
 	s.t.Cleanup(func() {
 		if s.t.Failed() {
-			s.tell()
+			s.logMachineStates()
 		}
 		_ = in.Close()
 		_ = cmd.Wait() // its end is what was asked for
@@ -148,16 +148,16 @@ func (s *site) path(elem ...string) string { return filepath.Join(append([]strin
 // key is the SSH key of whoever administers the site.
 func (s *site) key() string { return s.path("home", ".ssh", "id_ed25519") }
 
-// tell shows how the machines were, after a failure.
-func (s *site) tell() {
+// logMachineStates shows how the machines were, after a failure.
+func (s *site) logMachineStates() {
 	for _, m := range s.machines {
 		out, err := m.shell("systemctl --no-pager --full status hl-agent hl-controller; journalctl --no-pager -n 60 -o cat -u hl-agent -u hl-controller -u pve; tail -n 20 /var/log/kvm/*.log").CombinedOutput()
 		s.t.Logf("%s: %v\n%s", m.name, err, out)
 	}
 }
 
-// groups are the control groups that the machines of a site are in.
-func groups(top string) []string {
+// controlGroups are the control groups that the machines of a site are in.
+func controlGroups(top string) []string {
 	var list []string
 	for _, tree := range []string{"", "systemd", "unified"} {
 		list = append(list, filepath.Join("/sys/fs/cgroup", tree, filepath.Base(top)))
@@ -165,9 +165,9 @@ func groups(top string) []string {
 	return list
 }
 
-// buryGroups removes the control groups of a site that has ended: the kernel keeps them.
-func buryGroups(t *testing.T, top string) {
-	for _, group := range groups(top) {
+// removeControlGroups removes the control groups of a site that has ended: the kernel keeps them.
+func removeControlGroups(t *testing.T, top string) {
+	for _, group := range controlGroups(top) {
 		deadline := time.Now().Add(hangLimit)
 		for exec.Command("find", group, "-depth", "-type", "d", "-delete").Run() != nil {
 			if _, err := os.Stat(group); err != nil {

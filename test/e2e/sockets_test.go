@@ -42,9 +42,9 @@ type socket struct {
 	address string
 }
 
-// listening are all sockets that a process listens at: what /proc says of the network
+// listeningSockets are all sockets that a process listens at: what /proc says of the network
 // with the inodes that the process has open. UDP that is bound listens.
-func listening(t *testing.T, pid int) []socket {
+func listeningSockets(t *testing.T, pid int) []socket {
 	t.Helper()
 	inodes := map[string]bool{}
 	fds, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
@@ -126,9 +126,9 @@ var speeches = [][]byte{
 // patience is how long a stranger waits for an answer.
 const patience = 500 * time.Millisecond
 
-// overheard says what a stranger who speaks no TLS gets out of a socket; empty for
+// plaintextResponse says what a stranger who speaks no TLS gets out of a socket; empty for
 // nothing.
-func overheard(s socket) string {
+func plaintextResponse(s socket) string {
 	for _, speech := range speeches {
 		conn, err := net.DialTimeout(s.net, s.address, patience)
 		if err != nil {
@@ -147,9 +147,9 @@ func overheard(s socket) string {
 	return ""
 }
 
-// answers says what a stranger gets out of a socket; empty for nothing.
-func answers(s socket) string {
-	if got := overheard(s); got != "" || s.net == "udp" {
+// unauthenticatedResponse says what a stranger gets out of a socket; empty for nothing.
+func unauthenticatedResponse(s socket) string {
+	if got := plaintextResponse(s); got != "" || s.net == "udp" {
 		return got
 	}
 	conn, err := net.DialTimeout(s.net, s.address, patience)
@@ -227,10 +227,10 @@ func (l *lab) nothingAnswers() (tried map[string]int) {
 		}
 
 		tried[what]++
-		found := listening(t, p.pid)
+		found := listeningSockets(t, p.pid)
 		var nets []string
 		for _, s := range found {
-			try := answers
+			try := unauthenticatedResponse
 			if what == "hl-controller" && s.net == "tcp" && strings.HasSuffix(s.address, ":8402") {
 				nets = append(nets, "enrol")
 				try = enrolsOnly
@@ -285,7 +285,7 @@ func (l *lab) nothingAnswers() (tried map[string]int) {
 // enrolsOnly says what a stranger gets out of the port for enrolment beside a refusal to
 // enrol; empty for nothing. No speech without TLS is answered there either.
 func enrolsOnly(s socket) string {
-	if got := overheard(s); got != "" {
+	if got := plaintextResponse(s); got != "" {
 		return got
 	}
 

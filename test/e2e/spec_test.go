@@ -16,8 +16,8 @@ import (
 // doc is a part of a Spec.
 type doc = map[string]any
 
-// edited writes a copy of a Spec with changes and gives its path.
-func (l *lab) edited(spec string, change func(doc)) string {
+// writeEditedSpec writes a copy of a Spec with changes and gives its path.
+func (l *lab) writeEditedSpec(spec string, change func(doc)) string {
 	l.t.Helper()
 	data, err := os.ReadFile(spec)
 	if err != nil {
@@ -68,10 +68,10 @@ func oneServer(d doc) {
 // specsWritten gives each edited Spec a file of its own.
 var specsWritten atomic.Int64
 
-// hasty is a Spec in which evidence ripens soon, with further changes.
-func (l *lab) hasty(spec string, changes ...func(doc)) string {
+// withShortTimeouts is a Spec in which evidence ripens soon, with further changes.
+func (l *lab) withShortTimeouts(spec string, changes ...func(doc)) string {
 	l.t.Helper()
-	return l.edited(spec, func(d doc) {
+	return l.writeEditedSpec(spec, func(d doc) {
 		at(d, "defaults")["timeouts"] = doc{"boot": "30s", "cloudInit": "30s", "join": "1m", "unwellAfter": "2s", "soak": "1s"}
 		for _, change := range changes {
 			change(d)
@@ -86,7 +86,7 @@ func sameStorage(d doc) {
 	}
 }
 
-func renaming(old, name string) func(doc) {
+func withRenamedGuest(old, name string) func(doc) {
 	return func(d doc) {
 		guests := at(d, "guests")
 		guests[name] = guests[old]
@@ -108,7 +108,7 @@ func newSteadyLab(t *testing.T, o options) *lab {
 func (l *lab) changeSpec(changes ...func(doc)) {
 	l.t.Helper()
 	for _, change := range changes {
-		expect.NoError(l.t, "os.Rename", os.Rename(l.edited(l.spec, change), l.spec))
+		expect.NoError(l.t, "os.Rename", os.Rename(l.writeEditedSpec(l.spec, change), l.spec))
 	}
 }
 

@@ -16,10 +16,10 @@ func printedCommands(r result) string {
 }
 
 func TestSQLiteServerIsMaintainedAndConverted(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 1})
 	l.k3sByHand("main", 1, "INSTALL_K3S_NAME=main sh -s - server")
-	spec := l.edited(l.spec, func(d doc) {
+	spec := l.writeEditedSpec(l.spec, func(d doc) {
 		clear(d)
 		d["apiVersion"] = "homelab/v1"
 		d["name"] = "homelab"
@@ -45,7 +45,7 @@ func TestSQLiteServerIsMaintainedAndConverted(t *testing.T) {
 	r.wantStdout(t, "1 server (SQLite)")
 	expect.Absent(t, r.stdout, "snapshot")
 
-	two := l.edited(spec, func(d doc) { at(d, "guests")["second"] = doc{"k3s": doc{"role": "server"}} })
+	two := l.writeEditedSpec(spec, func(d doc) { at(d, "guests")["second"] = doc{"k3s": doc{"role": "server"}} })
 	r = l.hlctl("apply", "-f", two, "--yes")
 	r.wantStdout(t, "SQLite")
 	if got := l.qm("pve1", "list"); strings.Contains(got, "second") {

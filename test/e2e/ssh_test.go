@@ -11,7 +11,7 @@ import (
 func realSSHLogsIn(l *lab) {
 	t := l.t
 	if _, err := exec.LookPath("ssh"); err != nil {
-		lacks(t, "ssh")
+		skipForMissing(t, "ssh")
 	}
 
 	for line, want := range map[string]string{

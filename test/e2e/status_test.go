@@ -19,20 +19,20 @@ type problemDoc struct {
 	ID, Severity, Cause, Command, CommandHost string
 	Intended                                  bool
 	Text                                      string
-	WaysOut                                   []wayDoc
+	WaysOut                                   []fixDoc
 }
 
 // needsPerson reports whether a problem is a root, and does not end by itself.
 func (p problemDoc) needsPerson() bool { return p.Cause == "" && (p.Severity != "info" || p.Intended) }
 
-type wayDoc struct {
+type fixDoc struct {
 	Kind, Purpose, Because string
 	Args                   []string
 	Until                  time.Time
 }
 
 // command returns the arguments without the choice of a Spec, in one line.
-func (w wayDoc) command() string {
+func (w fixDoc) command() string {
 	if len(w.Args) > 2 && w.Args[0] == "--spec" {
 		return strings.Join(w.Args[2:], " ")
 	}
@@ -40,20 +40,20 @@ func (w wayDoc) command() string {
 }
 
 // runsPlan reports whether a way begins with a command that asks before it changes something.
-func (w wayDoc) runsPlan() bool {
+func (w fixDoc) runsPlan() bool {
 	return slices.ContainsFunc([]remediation.Command{
 		remediation.Apply, remediation.Start, remediation.Stop, remediation.Restart, remediation.Recreate, remediation.Adopt, remediation.Undo,
 		remediation.Join, remediation.Remove, remediation.Rejoin, remediation.Restore, remediation.Defrag, remediation.Undrain, remediation.Update, remediation.RebootHost,
 	}, func(c remediation.Command) bool { return strings.HasPrefix(w.command(), string(c)) }) || w.command() == string(remediation.Snapshot)
 }
 
-// changes reports whether a way begins with a command that changes something.
-func (w wayDoc) changes() bool {
+// isMutating reports whether a way begins with a command that changes something.
+func (w fixDoc) isMutating() bool {
 	return w.runsPlan() || strings.HasPrefix(w.command(), string(remediation.Exec)) || strings.HasPrefix(w.command(), string(remediation.Resume))
 }
 
-// roots returns the problems of hlctl status that have no cause.
-func (l *lab) roots() []problemDoc {
+// rootProblems returns the problems of hlctl status that have no cause.
+func (l *lab) rootProblems() []problemDoc {
 	l.t.Helper()
 	doc := decode[struct{ Problems []problemDoc }](l, 0, l.hlctl("status", "-o", "json"))
 	return slices.DeleteFunc(doc.Problems, func(p problemDoc) bool { return p.Cause != "" })
@@ -63,7 +63,7 @@ func (l *lab) roots() []problemDoc {
 func (l *lab) awaitRoot(id string) {
 	l.t.Helper()
 	l.eventually("status names only "+id, func() (bool, string) {
-		roots := l.roots()
+		roots := l.rootProblems()
 		var ids []string
 		for _, p := range roots {
 			ids = append(ids, p.ID)
@@ -78,19 +78,19 @@ func (l *lab) followStatus() {
 	l.t.Helper()
 	var typed []string
 	l.eventually("the commands of status end all problems", func() (bool, string) {
-		roots := l.roots()
+		roots := l.rootProblems()
 		if len(roots) == 0 {
 			return true, ""
 		}
 		switch w := roots[0].WaysOut[0]; {
 		case w.runsPlan():
 			typed = append(typed, l.hlctl(append(w.Args, "--yes")...).String())
-		case w.changes():
+		case w.isMutating():
 			typed = append(typed, l.hlctl(w.Args...).String())
 		}
 		return false, fmt.Sprintf("%s%+v", strings.Join(typed, "\n"), roots)
 	})
-	l.mustBeHealthy(names(3)...)
+	l.mustBeHealthy(guestNames(3)...)
 }
 
 // faultCase is a fault of hl-lab, or several, and the problem that status names then. That is empty if status rightly
@@ -136,7 +136,7 @@ var outside = []faultCase{
 	{[]string{"guest-console k3s-1", "qm-hang pve1", "qm-fail pve2", "qm-kill pve3", "api-close pve3", "api-cert pve2", "other-cpu pve3", "path-mtu pve3 1400", "wan-down all", "k3s-channel stable v1.25.0+k3s1"}, "", []string{"qm-hang pve1 off", "qm-fail pve2 off"}},
 }
 
-func (l *lab) faults(list []string) {
+func (l *lab) injectFaults(list []string) {
 	l.t.Helper()
 	for _, f := range list {
 		words := strings.Fields(f)
@@ -147,7 +147,7 @@ func (l *lab) faults(list []string) {
 // newStatusLab returns a cluster of three servers with a virtual IP, whose etcd is easy to fill.
 func newStatusLab(t *testing.T) *lab {
 	l := newLab(t, options{hosts: 3})
-	l.mustApply(l.hasty(l.spec, func(d doc) {
+	l.mustApply(l.withShortTimeouts(l.spec, func(d doc) {
 		at(d, "k3s")["endpoint"] = doc{"vip": l.net + ".250"}
 		at(d, "k3s", "config")["etcd-arg"] = []string{"quota-backend-bytes=8388608"}
 	}), 0)
@@ -156,14 +156,14 @@ func newStatusLab(t *testing.T) *lab {
 
 func (c faultCase) isNamedAndRepaired(l *lab) {
 	l.awaitRoot("")
-	l.faults(c.faults)
+	l.injectFaults(c.faults)
 	l.awaitRoot(c.problem)
-	l.faults(c.mend)
+	l.injectFaults(c.mend)
 	l.followStatus()
 }
 
 func TestStatusNamesFaultsAndTheirFixes(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newStatusLab(t)
 
 	for _, c := range sample(repairable, 3) {
@@ -184,7 +184,7 @@ func stoppedSSHIsRepaired(l *lab) {
 
 func failedCommandsNameTheirCause(l *lab) {
 	t := l.t
-	l.faults([]string{"qm-fail pve2", "guest-crash k3s-2"})
+	l.injectFaults([]string{"qm-fail pve2", "guest-crash k3s-2"})
 	r := l.hlctl("guests", "start", "k3s-2", "--yes")
 	if r.exit == 0 {
 		t.Errorf("exit code = 0, want a failure\n%s", r)
@@ -196,7 +196,7 @@ func failedCommandsNameTheirCause(l *lab) {
 	r.wantExit(t, 1)
 	r.wantStderr(t, "hl-controller")
 
-	l.faults([]string{"controller-start controller-1", "qm-fail pve2 off"})
+	l.injectFaults([]string{"controller-start controller-1", "qm-fail pve2 off"})
 	l.eventually("the controller answers", func() (bool, string) { return l.hlctl("hosts").exit == 0, "" })
 	l.followStatus()
 }
@@ -242,16 +242,16 @@ var maintenanceCases = []maintenanceCase{
 }
 
 func TestStatusNamesTheFixOfAnUnfinishedUpdate(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newStatusLab(t)
 
 	for _, c := range sample(maintenanceCases, 3) {
 		l.stage(c.faults[0], func(l *lab) {
 			l.awaitRoot("")
-			l.faults(c.faults)
+			l.injectFaults(c.faults)
 			l.mustSay(l.hlctl(strings.Fields(c.command+" --yes")...), c.exit, c.says)
 			l.awaitRoot(c.problem)
-			l.faults(c.mend)
+			l.injectFaults(c.mend)
 			l.followStatus()
 		})
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// stop ends an agent as systemctl stop does, and gives its process.
-func (l *lab) stop(host string) (pid int) {
+// stopAgent ends an agent as systemctl stop does, and gives its process.
+func (l *lab) stopAgent(host string) (pid int) {
 	l.t.Helper()
 	pid, ok := l.agentPID(host)
 	if !ok {
@@ -40,7 +40,7 @@ func (l *lab) awaitEnd(pid int) {
 // and by its exit code that it was stopped.
 func agentNotifiesSystemd(l *lab) {
 	t := l.t
-	l.awaitEnd(l.stop("pve1"))
+	l.awaitEnd(l.stopAgent("pve1"))
 
 	socket := l.path("notify")
 	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})

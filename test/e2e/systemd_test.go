@@ -19,12 +19,12 @@ import (
 // One machine with everything on it, installed by hand as docs/reference/install.md says, and what
 // systemd does with the units then, in the order of a host's life.
 func TestSystemdRunsBothUnits(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	s := newSite(t, 1)
 	m := s.machines[0]
 	m.copy(packageOf(t, "1.0").file, "/root/1.0.deb")
 	m.copy(packageOf(t, "1.1").file, "/root/1.1.deb")
-	m.root("dpkg -i /root/1.0.deb")
+	m.mustRunAsRoot("dpkg -i /root/1.0.deb")
 
 	for _, part := range []struct {
 		name string
@@ -63,7 +63,7 @@ func (s *site) install(first *machine) {
 	s.t.Helper()
 	s.mustHlctl("init", "homelab", "--controller", "c1@"+first.address, "--dir", s.path("home"), "--out", s.path("home", "homelab.yaml"))
 	first.copy(s.path("home", "controller-c1"), "/var/lib/hl-controller")
-	first.root("cd /var/lib/hl-controller && install -m 644 controller.yaml /etc/homelab/ && rm controller.yaml && systemctl enable --now hl-controller")
+	first.mustRunAsRoot("cd /var/lib/hl-controller && install -m 644 controller.yaml /etc/homelab/ && rm controller.yaml && systemctl enable --now hl-controller")
 	s.enrol(first)
 }
 
@@ -74,8 +74,8 @@ func (s *site) enrol(m *machine) {
 	if err := json.Unmarshal([]byte(s.mustHlctl("token", "create", m.name, "--address", m.address, "-o", "json")), &token); err != nil {
 		s.t.Fatal(err)
 	}
-	m.root(token.Command)
-	m.root("systemctl enable --now hl-agent")
+	m.mustRunAsRoot(token.Command)
+	m.mustRunAsRoot("systemctl enable --now hl-agent")
 	m.awaitOnline()
 }
 
@@ -84,11 +84,11 @@ func (m *machine) awaitOnline() {
 	m.s.awaitOnline(m.name)
 }
 
-// unit is a unit's properties.
-func (m *machine) unit(name string) map[string]string {
+// unitProperties is a unit's properties.
+func (m *machine) unitProperties(name string) map[string]string {
 	m.s.t.Helper()
 	have := map[string]string{}
-	for line := range strings.Lines(m.root("systemctl show " + name)) {
+	for line := range strings.Lines(m.mustRunAsRoot("systemctl show " + name)) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		have[key] = value
 	}
@@ -98,7 +98,7 @@ func (m *machine) unit(name string) map[string]string {
 // mustHave wants properties of a unit, as "NAME=VALUE".
 func (m *machine) mustHave(unit string, want ...string) {
 	m.s.t.Helper()
-	have := m.unit(unit)
+	have := m.unitProperties(unit)
 	for _, w := range want {
 		name, value, _ := strings.Cut(w, "=")
 		if have[name] != value {
@@ -111,7 +111,7 @@ func (m *machine) mustHave(unit string, want ...string) {
 func (m *machine) awaitUnit(unit string, want ...string) {
 	m.s.t.Helper()
 	m.s.eventually(fmt.Sprintf("%s %q", unit, want), func() (bool, string) {
-		have := m.unit(unit)
+		have := m.unitProperties(unit)
 		var got []string
 		for _, w := range want {
 			name, _, _ := strings.Cut(w, "=")
@@ -134,29 +134,29 @@ func (m *machine) doesNotStart(unit string) {
 
 func (m *machine) tellsItsState() {
 	for unit, want := range map[string]string{"hl-agent": "host pve1 of fleet homelab", "hl-controller": "controller c1 of fleet homelab"} {
-		status := m.root("systemctl --no-pager --full status " + unit)
+		status := m.mustRunAsRoot("systemctl --no-pager --full status " + unit)
 		expect.Contains(m.s.t, status, "active (running)", `Status: "`+want)
 	}
 }
 
 func (m *machine) controllerIsConfined() {
-	pid := m.unit("hl-controller")["MainPID"]
-	have := m.root("grep -E '^(Uid|Cap|NoNewPrivs|Seccomp:)' /proc/" + pid + "/status")
+	pid := m.unitProperties("hl-controller")["MainPID"]
+	have := m.mustRunAsRoot("grep -E '^(Uid|Cap|NoNewPrivs|Seccomp:)' /proc/" + pid + "/status")
 	for _, want := range []string{`(?m)^Uid:\s+6\d{4}\s`, `(?m)^CapBnd:\s+0+$`, `(?m)^CapEff:\s+0+$`, `(?m)^NoNewPrivs:\s+1$`, `(?m)^Seccomp:\s+2$`} {
 		if !regexp.MustCompile(want).MatchString(have) {
 			m.s.t.Errorf("the controller's process has no %s:\n%s", want, have)
 		}
 	}
 	// The folder that root brought is its own now, and nobody else's.
-	if out := m.root("stat -Lc '%a %u' /var/lib/hl-controller/fleet.key /var/lib/hl-controller/"); !regexp.MustCompile(`^600 6\d{4}\n700 6\d{4}$`).MatchString(out) {
+	if out := m.mustRunAsRoot("stat -Lc '%a %u' /var/lib/hl-controller/fleet.key /var/lib/hl-controller/"); !regexp.MustCompile(`^600 6\d{4}\n700 6\d{4}$`).MatchString(out) {
 		m.s.t.Errorf("its folder: %s", out)
 	}
 }
 
 // issuesAdmin is the way back of an admin who lost everything.
 func (m *machine) issuesAdmin() {
-	m.root("hl-controller issue-admin --out /root/admin && systemctl restart hl-controller")
-	if out := m.root("find /var/lib/hl-controller/ ! -uid $(stat -Lc %u /var/lib/hl-controller/)"); out != "" {
+	m.mustRunAsRoot("hl-controller issue-admin --out /root/admin && systemctl restart hl-controller")
+	if out := m.mustRunAsRoot("find /var/lib/hl-controller/ ! -uid $(stat -Lc %u /var/lib/hl-controller/)"); out != "" {
 		m.s.t.Errorf("what the controller cannot read any more: %s", out)
 	}
 	m.awaitOnline()
@@ -167,7 +167,7 @@ func (m *machine) issuesAdmin() {
 func (m *machine) processes(group string) map[int][]string {
 	m.s.t.Helper()
 	list := map[int][]string{}
-	for _, g := range groups(m.s.top) {
+	for _, g := range controlGroups(m.s.top) {
 		text, _ := os.ReadFile(filepath.Join(g, m.name, "payload", group, "cgroup.procs"))
 		for word := range strings.FieldsSeq(string(text)) {
 			pid, _ := strconv.Atoi(word)
@@ -186,16 +186,16 @@ func (m *machine) restartWaitsForQM() {
 	s := m.s
 	// The simulated kvm changes some of what it inherits, as any Go program does, so it is
 	// noted before it is one.
-	m.root("cat >/root/attributes", attributes)
-	m.root("rm /usr/bin/kvm && cat >/usr/bin/kvm && chmod 755 /usr/bin/kvm",
+	m.mustRunAsRoot("cat >/root/attributes", attributes)
+	m.mustRunAsRoot("rm /usr/bin/kvm && cat >/usr/bin/kvm && chmod 755 /usr/bin/kvm",
 		"#!/bin/bash\n(. /root/attributes) >/root/kvm.attributes\nexec -a /usr/bin/kvm /opt/lab/hl-lab \"$@\"\n")
 
 	working, release := m.blockQM()
 	a := s.startApply(s.config, s.spec, nil)
 	s.eventually("qm create to be at work", working)
-	before := m.unit("hl-agent")["MainPID"]
+	before := m.unitProperties("hl-agent")["MainPID"]
 
-	m.root("systemctl restart --no-block hl-agent")
+	m.mustRunAsRoot("systemctl restart --no-block hl-agent")
 	m.awaitUnit("hl-agent", "ActiveState=deactivating", "MainPID="+before,
 		"StatusText=stopping; waiting for running steps on VMs for 1m30s at most")
 	m.awaitOnline()
@@ -210,7 +210,7 @@ func (m *machine) restartWaitsForQM() {
 	if n := s.countCalls("create"); n != 1 {
 		t.Errorf("qm create was called %d times", n)
 	}
-	if m.unit("hl-agent")["MainPID"] == before {
+	if m.unitProperties("hl-agent")["MainPID"] == before {
 		t.Error("the agent was not restarted")
 	}
 	m.mustHave("hl-agent", "ActiveState=active", "Result=success", "NRestarts=0")
@@ -226,10 +226,10 @@ func (m *machine) restartWaitsForQM() {
 // A qm that hangs for longer than a stop may take is left alive, and the next agent finds it
 // and does not start another.
 func TestSystemdStopLeavesAHungQMToTheNextAgent(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	s := newSite(t, 1)
 	m := s.machines[0]
-	pack := s.pack("1.0")
+	pack := s.packageFlags("1.0")
 	s.mustHlctl("init", "homelab", "--controller", "c1@"+m.address, "--out", s.path("home", "homelab.yaml"))
 	s.add(m, pack...)
 
@@ -238,13 +238,13 @@ func TestSystemdStopLeavesAHungQMToTheNextAgent(t *testing.T) {
 	s.eventually("qm create to be at work", working)
 	a.kill()
 
-	m.root("systemctl stop --no-block hl-agent")
+	m.mustRunAsRoot("systemctl stop --no-block hl-agent")
 	m.awaitUnit("hl-agent", "ActiveState=inactive", "Result=success")
 	if alive, _ := working(); !alive {
 		t.Error("qm did not live on")
 	}
 
-	m.root("systemctl start hl-agent")
+	m.mustRunAsRoot("systemctl start hl-agent")
 	m.awaitOnline()
 	release()
 	s.eventually("an apply succeeds", func() (bool, string) {
@@ -268,8 +268,8 @@ func (s *site) countCalls(verb string) int {
 	return n
 }
 
-// inside is a process's number in the machine.
-func inside(t *testing.T, pid int) int {
+// pidInMachine is a process's number in the machine.
+func pidInMachine(t *testing.T, pid int) int {
 	t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -283,12 +283,12 @@ func inside(t *testing.T, pid int) int {
 	return n
 }
 
-// kvm is the guest's process, as the machine numbers it.
-func (m *machine) kvm(vmid int) int {
+// kvmPID is the guest's process, as the machine numbers it.
+func (m *machine) kvmPID(vmid int) int {
 	m.s.t.Helper()
 	for pid, argv := range m.processes(fmt.Sprintf("qemu.slice/%d.scope", vmid)) {
 		if argv[0] == "/usr/bin/kvm" && argv[1] == "-id" {
-			return inside(m.s.t, pid)
+			return pidInMachine(m.s.t, pid)
 		}
 	}
 	m.s.t.Fatalf("no kvm of VM %d in a scope of its own", vmid)
@@ -305,8 +305,8 @@ echo "priority $(cut -d' ' -f18,19,40,41 stat)"
 cat limits
 `
 
-// differences are the lines in which two texts of as many lines differ.
-func differences(have, want string) []string {
+// differingLines are the lines in which two texts of as many lines differ.
+func differingLines(have, want string) []string {
 	var list []string
 	theirs := strings.Split(want, "\n")
 	for i, line := range strings.Split(have, "\n") {
@@ -320,17 +320,17 @@ func differences(have, want string) []string {
 // childrenAreLikeRoots compares kvm, which the agent's qm has started, with what root
 // starts after a login.
 func (m *machine) childrenAreLikeRoots() {
-	login := m.root("bash /root/attributes")
-	for _, line := range differences(m.root("cat /root/kvm.attributes"), login) {
+	login := m.mustRunAsRoot("bash /root/attributes")
+	for _, line := range differingLines(m.mustRunAsRoot("cat /root/kvm.attributes"), login) {
 		m.s.t.Errorf("kvm has %s", line)
 	}
-	environ := m.root(fmt.Sprintf("tr '\\0' '\\n' </proc/%d/environ", m.kvm(201)))
+	environ := m.mustRunAsRoot(fmt.Sprintf("tr '\\0' '\\n' </proc/%d/environ", m.kvmPID(201)))
 	if regexp.MustCompile(`NOTIFY_SOCKET|WATCHDOG|CREDENTIALS|STATE_DIRECTORY`).MatchString(environ) {
 		m.s.t.Errorf("kvm has of the unit's environment:\n%s", environ)
 	}
 	// What the comparison sees: a unit that gives something of each kind.
-	given := m.root("systemd-run --quiet -p Type=oneshot -p StandardOutput=file:/root/given -p OOMScoreAdjust=500 -p NoNewPrivileges=yes -p PrivateTmp=yes -p SystemCallFilter=~reboot -p LimitCORE=1 -p UMask=0077 -p CapabilityBoundingSet=~CAP_SYS_BOOT -p Nice=-5 bash /root/attributes && cat /root/given")
-	seen := strings.Join(differences(given, login), "\n")
+	given := m.mustRunAsRoot("systemd-run --quiet -p Type=oneshot -p StandardOutput=file:/root/given -p OOMScoreAdjust=500 -p NoNewPrivileges=yes -p PrivateTmp=yes -p SystemCallFilter=~reboot -p LimitCORE=1 -p UMask=0077 -p CapabilityBoundingSet=~CAP_SYS_BOOT -p Nice=-5 bash /root/attributes && cat /root/given")
+	seen := strings.Join(differingLines(given, login), "\n")
 	for _, word := range []string{"mnt:", "oom_score_adj", "NoNewPrivs", "Seccomp_filters", "Max core", "Umask", "CapBnd", "priority"} {
 		if !strings.Contains(seen, word) {
 			m.s.t.Errorf("that a unit sets %s is not seen:\n%s", word, seen)
@@ -342,24 +342,24 @@ func (m *machine) childrenAreLikeRoots() {
 // with a scope whose start was killed: one that is empty, and one in which something lives.
 func (m *machine) startsAfterAKilledStart() {
 	const vmid = 900
-	m.root("qm create 900 --name left --memory 64")
+	m.mustRunAsRoot("qm create 900 --name left --memory 64")
 	for _, left := range []string{"kill -9 $!; wait $! || true", "true"} {
-		m.root("systemd-run --quiet --scope --slice=qemu --unit=900 sleep infinity >/dev/null 2>&1 & " +
+		m.mustRunAsRoot("systemd-run --quiet --scope --slice=qemu --unit=900 sleep infinity >/dev/null 2>&1 & " +
 			"until systemctl is-active --quiet 900.scope && pgrep -x sleep; do sleep 0.1; done; " + left)
-		m.root("qm start 900")
-		m.kvm(vmid)
-		m.root("qm stop 900")
+		m.mustRunAsRoot("qm start 900")
+		m.kvmPID(vmid)
+		m.mustRunAsRoot("qm stop 900")
 	}
-	m.root("qm destroy 900")
+	m.mustRunAsRoot("qm destroy 900")
 }
 
 func (m *machine) comesBack() {
-	kvm := m.kvm(201)
+	kvm := m.kvmPID(201)
 	for _, unit := range []string{"hl-agent", "hl-controller"} {
-		before := m.unit(unit)["MainPID"]
-		m.root("kill -9 " + before)
+		before := m.unitProperties(unit)["MainPID"]
+		m.mustRunAsRoot("kill -9 " + before)
 		m.awaitUnit(unit, "ActiveState=active", "SubState=running", "NRestarts=1")
-		if m.unit(unit)["MainPID"] == before {
+		if m.unitProperties(unit)["MainPID"] == before {
 			m.s.t.Errorf("%s is the one that was killed", unit)
 		}
 		if said := m.journal(unit + ".service"); !strings.Contains(said, `because="the previous process ended unexpectedly`) {
@@ -368,7 +368,7 @@ func (m *machine) comesBack() {
 	}
 	m.awaitOnline()
 	m.s.mustBeHealthy("k3s-1")
-	if now := m.kvm(201); now != kvm {
+	if now := m.kvmPID(201); now != kvm {
 		m.s.t.Errorf("the guest's process was %d and is %d", kvm, now)
 	}
 }
@@ -376,29 +376,29 @@ func (m *machine) comesBack() {
 func (m *machine) watchdog() {
 	// The folder applies to both units. A stopped process does not react to the watchdog's SIGABRT.
 	const dropIn, both = "/run/systemd/system/hl-.service.d", " hl-agent hl-controller"
-	m.root("mkdir -p "+dropIn+" && cat >"+dropIn+"/short.conf", "[Service]\nWatchdogSec=10s\nTimeoutAbortSec=1s\n")
-	m.root("systemctl daemon-reload && systemctl restart" + both + " && systemctl kill --kill-whom=main -s STOP" + both)
+	m.mustRunAsRoot("mkdir -p "+dropIn+" && cat >"+dropIn+"/short.conf", "[Service]\nWatchdogSec=10s\nTimeoutAbortSec=1s\n")
+	m.mustRunAsRoot("systemctl daemon-reload && systemctl restart" + both + " && systemctl kill --kill-whom=main -s STOP" + both)
 
 	for unit := range strings.FieldsSeq(both) {
 		m.s.eventually(unit+" is restarted", func() (bool, string) {
-			have := m.unit(unit)
+			have := m.unitProperties(unit)
 			return have["NRestarts"] != "0" && have["SubState"] == "running", have["SubState"]
 		})
 		expect.Contains(m.s.t, m.journal(unit+".service"), "Watchdog timeout")
 	}
 	m.awaitOnline()
 
-	m.root("rm -r " + dropIn + " && systemctl daemon-reload && systemctl reset-failed" + both + " && systemctl restart" + both)
+	m.mustRunAsRoot("rm -r " + dropIn + " && systemctl daemon-reload && systemctl reset-failed" + both + " && systemctl restart" + both)
 }
 
 func (m *machine) staysDownWithoutCertificate() {
 	for unit, file := range map[string]string{"hl-agent": "/var/lib/hl-agent/agent.crt", "hl-controller": "/var/lib/hl-controller/controller.crt"} {
-		m.root("mv " + file + " " + file + ".away")
+		m.mustRunAsRoot("mv " + file + " " + file + ".away")
 		if out, ok := m.try("systemctl restart " + unit); ok {
 			m.s.t.Errorf("%s started: %s", unit, out)
 		}
 		m.mustHave(unit, "ActiveState=failed", "ExecMainStatus=78", "NRestarts=0")
-		m.root("mv " + file + ".away " + file + " && systemctl start " + unit)
+		m.mustRunAsRoot("mv " + file + ".away " + file + " && systemctl start " + unit)
 	}
 	m.awaitOnline()
 }
@@ -407,19 +407,19 @@ func (m *machine) staysDownWithoutCertificate() {
 func (m *machine) packageLife() {
 	t := m.s.t
 	s := m.s
-	kvm := m.kvm(201)
-	m.root("echo '# mine' >>/etc/homelab/agent.yaml")
-	agent := m.unit("hl-agent")["MainPID"]
-	controller := m.unit("hl-controller")["MainPID"]
-	config := m.root("cat /etc/homelab/agent.yaml /etc/homelab/controller.yaml")
+	kvm := m.kvmPID(201)
+	m.mustRunAsRoot("echo '# mine' >>/etc/homelab/agent.yaml")
+	agent := m.unitProperties("hl-agent")["MainPID"]
+	controller := m.unitProperties("hl-controller")["MainPID"]
+	config := m.mustRunAsRoot("cat /etc/homelab/agent.yaml /etc/homelab/controller.yaml")
 
-	m.root("dpkg -i /root/1.1.deb </dev/null")
+	m.mustRunAsRoot("dpkg -i /root/1.1.deb </dev/null")
 	m.mustHave("hl-agent", "ActiveState=active", "Result=success", "NRestarts=0")
 	m.mustHave("hl-controller", "ActiveState=active", "Result=success", "NRestarts=0")
-	if m.unit("hl-agent")["MainPID"] == agent {
+	if m.unitProperties("hl-agent")["MainPID"] == agent {
 		t.Error("the upgrade did not restart the agent")
 	}
-	if m.unit("hl-controller")["MainPID"] == controller {
+	if m.unitProperties("hl-controller")["MainPID"] == controller {
 		t.Error("the upgrade did not restart the controller")
 	}
 
@@ -431,7 +431,7 @@ func (m *machine) packageLife() {
 			}
 		}
 	}
-	if m.root("cat /etc/homelab/agent.yaml /etc/homelab/controller.yaml") != config {
+	if m.mustRunAsRoot("cat /etc/homelab/agent.yaml /etc/homelab/controller.yaml") != config {
 		t.Error("the upgrade changed the configuration")
 	}
 
@@ -439,29 +439,29 @@ func (m *machine) packageLife() {
 	s.mustBeHealthy("k3s-1")
 	s.mustChangeNothing(s.spec)
 
-	m.root("dpkg -r homelab")
+	m.mustRunAsRoot("dpkg -r homelab")
 	for _, unit := range []string{"hl-agent", "hl-controller"} {
 		m.mustHave(unit, "ActiveState=inactive", "LoadState=not-found")
 	}
 
-	said := m.root("dpkg -P homelab")
+	said := m.mustRunAsRoot("dpkg -P homelab")
 	for _, want := range []string{"controller/fleet.key", "controller/issuing-ca.key", "agent/ssh_key"} {
 		if !strings.Contains(said, want) {
 			t.Errorf("purge did not keep %s:\n%s", want, said)
 		}
 	}
-	if left := m.root("ls -d /var/lib/hl-* /var/lib/private/hl-* /etc/homelab /etc/systemd/system/multi-user.target.wants/hl-* 2>/dev/null || true"); left != "" {
+	if left := m.mustRunAsRoot("ls -d /var/lib/hl-* /var/lib/private/hl-* /etc/homelab /etc/systemd/system/multi-user.target.wants/hl-* 2>/dev/null || true"); left != "" {
 		t.Errorf("purge left %s", left)
 	}
-	if failed := m.root("systemctl --failed --no-legend --plain"); strings.Contains(failed, "hl-") {
+	if failed := m.mustRunAsRoot("systemctl --failed --no-legend --plain"); strings.Contains(failed, "hl-") {
 		t.Errorf("systemd still has %s", failed)
 	}
-	if now := m.kvm(201); now != kvm {
+	if now := m.kvmPID(201); now != kvm {
 		t.Errorf("the guest's process was %d and is %d", kvm, now)
 	}
 
 	// Another life, begun with a controller that nobody has set up.
-	m.root("dpkg -i /root/1.1.deb")
+	m.mustRunAsRoot("dpkg -i /root/1.1.deb")
 	m.doesNotStart("hl-controller")
-	m.root("dpkg -P homelab")
+	m.mustRunAsRoot("dpkg -P homelab")
 }

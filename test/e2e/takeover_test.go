@@ -20,7 +20,7 @@ import (
 func (l *lab) k3sByHand(name string, n int, install string, options ...string) {
 	l.t.Helper()
 	if _, err := exec.LookPath("ssh"); err != nil {
-		lacks(l.t, "ssh")
+		skipForMissing(l.t, "ssh")
 	}
 
 	home := l.host("pve1", "root")
@@ -75,7 +75,7 @@ func (l *lab) adoptCluster() string {
 		l.t.Errorf("the imported Spec has the token:\n%s", text)
 	}
 
-	spec = l.edited(spec, func(d doc) { at(d, "defaults")["timeouts"] = doc{"join": "1m", "soak": "1s"} })
+	spec = l.writeEditedSpec(spec, func(d doc) { at(d, "defaults")["timeouts"] = doc{"join": "1m", "soak": "1s"} })
 	l.mustDo(0, "guests", "adopt", "control", "-f", spec)
 	l.mustDo(0, "guests", "adopt", "worker", "-f", spec)
 	l.mustChangeNothing(spec)
@@ -94,13 +94,13 @@ func (l *lab) mustBeTakenOver() {
 
 // The host agent is killed after one call of each takeover.
 func TestTakeoverKeepsARunningCluster(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	for _, call := range sample([]string{"config", "keep", "script", "place", "install", "switch", "finish"}, 1) {
 		t.Run(call, func(t *testing.T) {
-			begin(t)
+			runInParallel(t)
 			l := newSteadyLab(t, options{hosts: 1})
 			l.spec = l.adoptCluster()
-			members := l.settledMembers()
+			members := l.awaitHealthyNodes()
 
 			l.stage("it needs a confirmation", takeoverNeedsAConfirmation)
 			l.stage("a failure is rolled back", takeoverIsRolledBack)
@@ -113,7 +113,7 @@ func TestTakeoverKeepsARunningCluster(t *testing.T) {
 				l.mustBeTakenOver()
 				l.inGuest("control", "grep ' server member' /var/lib/hl/joined-as")
 				l.inGuest("worker", "k3s --version | grep v1.35.1")
-				expect.DeepEqual(l.t, "etcd members", l.settledMembers(), members)
+				expect.DeepEqual(l.t, "etcd members", l.awaitHealthyNodes(), members)
 			})
 		})
 	}
@@ -145,18 +145,18 @@ func (l *lab) takeOverThroughAKill(call string, command ...string) {
 }
 
 func TestTakeoverDoesNotFollowAnUpgradeOfHomelab(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newReleasedLab(t, buildRelease(t, lastWithoutTakeover))
 	l.k3sByHand("control", 1, "sh -s - server --cluster-init --disable traefik")
 	spec := l.path("imported.yaml")
-	l.mustSay(l.old("import", "--all", "--write", "-f", spec), 0)
-	spec = l.edited(spec, func(d doc) {
+	l.mustSay(l.releasedHlctl("import", "--all", "--write", "-f", spec), 0)
+	spec = l.writeEditedSpec(spec, func(d doc) {
 		at(d, "guests", "control")["k3s"] = doc{"role": "server"}
 		d["k3s"] = doc{"version": "v1.35.1+k3s1", "config": doc{"debug": true}}
 	})
 
-	l.mustSay(l.old("guests", "adopt", "control", "-f", spec, "--yes"), 0)
-	l.mustSay(l.old("apply", "-f", spec, "--yes"), 0)
+	l.mustSay(l.releasedHlctl("guests", "adopt", "control", "-f", spec, "--yes"), 0)
+	l.mustSay(l.releasedHlctl("apply", "-f", spec, "--yes"), 0)
 	l.inGuest("control", "systemctl show -p MainPID k3s >/root/before")
 
 	for _, program := range [][2]string{{"controller", "controller-1"}, {"agent", "pve1"}} {
@@ -176,7 +176,7 @@ func TestTakeoverGuideLeadsInAndOut(t *testing.T) {
 		printf "[Service]\nExecStart=/usr/local/bin/k3s kubectl uncordon server\n[Install]\nWantedBy=multi-user.target\n" >/etc/systemd/system/own.service
 		systemctl enable own'`
 
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 1})
 	token := " --token " + rand.Text()
 	l.k3sByHand("control", 1, "sh -s - server --cluster-init"+token)

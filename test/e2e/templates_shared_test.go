@@ -31,7 +31,7 @@ func (l *lab) shareStorage() {
 	must(os.WriteFile(config, append(text, "\nnfs: nas\n\tserver 127.0.0.1\n\texport /nas\n\tpath /mnt/pve/nas\n\tcontent images,backup\n"...), 0o640))
 }
 
-func (l *lab) trouble(host string, change func(*node.Faults)) {
+func (l *lab) changeHostFaults(host string, change func(*node.Faults)) {
 	l.t.Helper()
 	h, err := pve.Open(l.path("hosts", host))
 	if err == nil {
@@ -49,7 +49,7 @@ func hostsShareATemplate(l *lab) {
 	guests := doc{}
 	with := func(name, host, disk string) string {
 		guests[name] = doc{"host": host, "image": "lab", "state": "stopped", "clone": "linked", "disk": disk}
-		return l.imaged(doc{"lab": doc{"url": "file:" + l.path("files/lab.img")}}, guests, func(d doc) {
+		return l.specWithImages(doc{"lab": doc{"url": "file:" + l.path("files/lab.img")}}, guests, func(d doc) {
 			at(d, "defaults")["keep"] = 0
 			for _, host := range at(d, "hosts") {
 				at(host.(doc), "storage")["disks"] = "nas"
@@ -96,7 +96,7 @@ func hostsShareATemplate(l *lab) {
 	l.mustChangeNothing(spec)
 
 	// Without SSH between the nodes, nothing is destroyed.
-	l.trouble("pve1", func(tr *node.Faults) { tr.NoNodeSSH = true })
+	l.changeHostFaults("pve1", func(tr *node.Faults) { tr.NoNodeSSH = true })
 	before := l.confOf("b").text
 	wantText(l.mustDo(1, "guests", "recreate", "b", "--destroy", "b"), "pvecm updatecerts")
 	if l.confOf("b").text != before {
@@ -106,7 +106,7 @@ func hostsShareATemplate(l *lab) {
 	wantText(l.apply(spec), "pvecm updatecerts")
 
 	// A clone that ends on the template's node stays there.
-	l.trouble("pve1", func(tr *node.Faults) {
+	l.changeHostFaults("pve1", func(tr *node.Faults) {
 		tr.NoNodeSSH = false
 		tr.Die = "clone reserved"
 	})

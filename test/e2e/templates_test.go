@@ -14,7 +14,7 @@ import (
 )
 
 func TestTemplatesAreClonedAndPruned(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newImageLab(t, options{})
 
 	l.stage("each host has a template on its local storage", thenTearDown(guestsAreLinkedClones))
@@ -32,7 +32,7 @@ func disksOnLocal(d doc) {
 func (l *lab) vmCalls(host string) (verbs []string) {
 	l.t.Helper()
 	for _, c := range l.calls() {
-		if c.Host == host && !c.byHand() && c.mutating() {
+		if c.Host == host && !c.byHand() && c.isMutating() {
 			verbs = append(verbs, c.Argv[1]+" "+c.Argv[2])
 		}
 	}
@@ -57,10 +57,10 @@ func (l *lab) mustLeaveNothing() {
 	seen := map[string]bool{}
 	owned := map[string]string{}
 	for _, c := range l.confs() {
-		if seen[c.host+c.unique()] {
+		if seen[c.host+c.uniqueKey()] {
 			l.t.Errorf("two VMs are named %s", c.name)
 		}
-		seen[c.host+c.unique()] = true
+		seen[c.host+c.uniqueKey()] = true
 		if strings.Contains("\n"+c.text, "\nlock: ") {
 			l.t.Errorf("VM %s on %s is left locked:\n%s", c.vmid, c.host, c.text)
 		}
@@ -77,17 +77,17 @@ func (l *lab) mustLeaveNothing() {
 	l.mustHaveNoParts()
 }
 
-// photos makes a VM by hand with something on its disk, and gives its keepsake.
-func (l *lab) photos(host, vmid string) keepsake {
+// createManualVM makes a VM by hand with something on its disk, and gives its keepsake.
+func (l *lab) createManualVM(host, vmid string) vmSnapshot {
 	l.t.Helper()
 	l.qm(host, "create", vmid, "--name", "photos", "--memory", "512", "--scsi0", "local:1")
-	before := l.keep(vmid)
+	before := l.snapshotVMs(vmid)
 	for what := range before {
 		if file, ok := strings.CutPrefix(what, "volume "); ok {
 			l.writeAt(l.path("hosts")+file, 4096, dataText("photos", 0))
 		}
 	}
-	return l.keep(vmid)
+	return l.snapshotVMs(vmid)
 }
 
 // Two guests of an image on one host are linked clones of one template, which is made
@@ -96,7 +96,7 @@ func (l *lab) photos(host, vmid string) keepsake {
 func guestsAreLinkedClones(l *lab) {
 	t := l.t
 	net := newInternet(t)
-	content := bootable(30, 2*mib)
+	content := bootableImage(30, 2*mib)
 	source := net.serve("/two.img", content)
 	guests := doc{"web-3": doc{"host": "pve2", "image": "two"}}
 	for i := 1; i <= 2; i++ {
@@ -106,12 +106,12 @@ func guestsAreLinkedClones(l *lab) {
 	}
 	images := doc{"two": doc{"url": net.url("/two.img"), "sha256": sha256Of(content)}}
 	noDisks := func(d doc) { at(d, "defaults")["keep"] = 0 } // a retained disk needs its template
-	spec := l.imaged(images, guests, disksOnLocal, noDisks)
+	spec := l.specWithImages(images, guests, disksOnLocal, noDisks)
 
 	l.mustApply(spec, 0)
 	running := []string{"web-1", "web-2", "web-3"}
 	l.mustBeHealthy(running...)
-	served(t, source, len(content), 1, 1)
+	mustHaveServed(t, source, len(content), 1, 1)
 
 	templates := l.templates()
 	if len(templates) != 3 {
@@ -146,7 +146,7 @@ func guestsAreLinkedClones(l *lab) {
 
 	template := templates[0].vmid
 	l.qm("pve1", "clone", template, "900", "--name", "theirs")
-	before := l.keep(template, "900")
+	before := l.snapshotVMs(template, "900")
 	who := l.portrait("web-1")
 
 	a := l.mustDo(0, "guests", "recreate", "web-1", "--destroy", "web-1")
@@ -159,12 +159,12 @@ func guestsAreLinkedClones(l *lab) {
 		t.Errorf("more than web-1 was changed: %q", steps)
 	}
 	l.mustBeAsBefore(before, "web-1 was recreated", template, "900")
-	served(t, source, len(content), 1, 1)
+	mustHaveServed(t, source, len(content), 1, 1)
 	l.mustChangeNothing(spec)
 	l.mustLeaveNothing()
 
 	// Nobody needs the image any more. On pve1 somebody else's VM stands on the template.
-	gone := l.imaged(doc{"lab": doc{"url": "file:" + l.path("files/lab.img")}}, doc{"rest": standby("pve3", "lab")}, disksOnLocal, noDisks)
+	gone := l.specWithImages(doc{"lab": doc{"url": "file:" + l.path("files/lab.img")}}, doc{"rest": standby("pve3", "lab")}, disksOnLocal, noDisks)
 	for name := range guests {
 		l.mustDo(0, "guests", "delete", name, "--destroy", name)
 	}
@@ -227,7 +227,7 @@ func (c cutOff) String() string {
 // Whatever is killed while a template or a clone is made, the next apply goes on:
 // nothing of ours is left over, and a VM made by hand stays byte for byte.
 func TestTemplatesAndClonesSurviveKills(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	var qm, agents, drivers []cutOff
 	for _, point := range []string{
 		"create disks", "template marked", "template renamed", "clone reserved", "clone copied", "clone drive", "set begun", "set disks",
@@ -248,28 +248,28 @@ func TestTemplatesAndClonesSurviveKills(t *testing.T) {
 	}
 
 	l := newImageLab(t, options{hosts: 1, real: true})
-	before := l.photos("pve1", "900")
+	before := l.createManualVM("pve1", "900")
 	for _, moments := range [][]cutOff{qm, agents, drivers} {
 		l.stage(cmp.Or(moments[0].victim, "qm"), thenTearDown(func(l *lab) { l.cloneDespite(sample(moments, 2), before) }))
 	}
 }
 
 // cloneDespite creates a template and two clones for each kill. VM 900 must stay as it was before.
-func (l *lab) cloneDespite(moments []cutOff, before keepsake) {
+func (l *lab) cloneDespite(moments []cutOff, before vmSnapshot) {
 	t := l.t
 	net := newInternet(t)
 	images := doc{}
 	guests := doc{}
 	for i, c := range moments {
 		image := fmt.Sprintf("cut-%d", i)
-		content := bootable(uint64(200+i), 2*mib)
+		content := bootableImage(uint64(200+i), 2*mib)
 		net.serve("/"+image+".img", content)
 		images[image] = doc{"url": net.url("/" + image + ".img"), "sha256": sha256Of(content)}
 		guests[image+"-a"], guests[image+"-b"] = standby("pve1", image), standby("pve1", image)
-		spec := l.imaged(images, guests)
+		spec := l.specWithImages(images, guests)
 
 		if c.point != "" {
-			l.trouble("pve1", func(f *node.Faults) { f.Die = c.point })
+			l.changeHostFaults("pve1", func(f *node.Faults) { f.Die = c.point })
 			l.apply(spec)
 		} else {
 			l.killWhen(spec, c.String(), func(e eventDoc) bool {
@@ -299,9 +299,9 @@ func (l *lab) cloneDespite(moments []cutOff, before keepsake) {
 		}
 	}
 
-	l.mustChangeNothing(l.imaged(images, guests))
+	l.mustChangeNothing(l.specWithImages(images, guests))
 	for _, call := range l.calls() {
-		if !call.byHand() && call.mutating() && slices.Contains(call.Argv[2:], "900") {
+		if !call.byHand() && call.isMutating() && slices.Contains(call.Argv[2:], "900") {
 			t.Errorf("somebody called %q", call.Argv)
 		}
 	}

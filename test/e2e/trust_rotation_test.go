@@ -40,7 +40,7 @@ func (l *lab) rootsOf(elem ...string) []*x509.Certificate {
 	return roots
 }
 
-func pves(n int) []string {
+func pveNames(n int) []string {
 	var all []string
 	for i := range n {
 		all = append(all, fmt.Sprintf("pve%d", i+1))
@@ -48,8 +48,8 @@ func pves(n int) []string {
 	return all
 }
 
-// short gives a daemon that is not running a certificate of its controller's issuing CA.
-func (l *lab) short(role, name string, life time.Duration) {
+// issueShortCertificate gives a daemon that is not running a certificate of its controller's issuing CA.
+func (l *lab) issueShortCertificate(role, name string, life time.Duration) {
 	l.t.Helper()
 	dir := l.path("pki", "controller-1")
 	ca, err := pki.LoadCA(dir+"/issuing-ca.pem", dir+"/issuing-ca.key", nil)
@@ -65,7 +65,7 @@ func (l *lab) short(role, name string, life time.Duration) {
 	}
 }
 
-func (l *lab) ends(name string) time.Time { return l.certificateOf(name).NotAfter }
+func (l *lab) certificateExpiry(name string) time.Time { return l.certificateOf(name).NotAfter }
 
 // expireCertificate makes a certificate from short end now. Its serial and its key stay the same.
 func (l *lab) expireCertificate(name string) {
@@ -94,14 +94,14 @@ func (l *lab) knowsEnrolment(hosts ...string) {
 }
 
 func TestTrustRotationKeepsHostsAndGuests(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{})
-	spec := l.edited(l.spec, oneServer)
+	spec := l.writeEditedSpec(l.spec, oneServer)
 	l.startApply(l.config, spec, nil).wait().mustExit(t, 0)
 
-	l.knowsEnrolment(pves(3)...)
+	l.knowsEnrolment(pveNames(3)...)
 	old := l.rootsOf("pki", "ca.pem")[0]
-	l.mustBeHealthy(names(3)...)
+	l.mustBeHealthy(guestNames(3)...)
 	guests := l.guests()
 
 	l.fault("host-off", "pve3")
@@ -145,7 +145,7 @@ func TestTrustRotationKeepsHostsAndGuests(t *testing.T) {
 	if roots := l.rootsOf("hosts", "pve3", "agent", "ca.pem"); len(roots) != 1 || !roots[0].Equal(old) {
 		t.Errorf("pve3 has %d roots, want only the old one while it is off", len(roots))
 	}
-	l.awaitOnline(pves(2)...)
+	l.awaitOnline(pveNames(2)...)
 
 	// Whoever has the old root's key is nobody.
 	stolen, err := pki.LoadCA(doc.Kept[1], doc.Kept[0], nil)
@@ -182,7 +182,7 @@ func TestTrustRotationKeepsHostsAndGuests(t *testing.T) {
 		a := l.apply(spec)
 		return a.exit == 0, a.String()
 	})
-	l.mustBeHealthy(names(3)...)
+	l.mustBeHealthy(guestNames(3)...)
 	l.mustChangeNothing(spec)
 	for name, g := range l.guests() {
 		was := guests[name]
@@ -197,7 +197,7 @@ func TestTrustRotationKeepsHostsAndGuests(t *testing.T) {
 	// And once more, with a host that is added afterwards.
 	l.rotateCA().mustExit(t, 0)
 	l.up("--hosts", "4")
-	l.awaitOnline(pves(4)...)
+	l.awaitOnline(pveNames(4)...)
 	l.mustChangeNothing(spec)
 }
 
@@ -207,10 +207,10 @@ func expiredHostReturnsUnlessRevoked(l *lab) {
 
 	for _, host := range []string{"pve2", "pve3"} {
 		l.fault("agent-kill", host)
-		l.short(pki.RoleAgent, host, 24*time.Hour)
+		l.issueShortCertificate(pki.RoleAgent, host, 24*time.Hour)
 		l.fault("agent-start", host)
 	}
-	l.awaitOnline(pves(3)...)
+	l.awaitOnline(pveNames(3)...)
 	l.awaitCertificate("pve2")
 	l.awaitCertificate("pve3")
 
@@ -235,7 +235,7 @@ func expiredHostReturnsUnlessRevoked(l *lab) {
 	if keys("pve1") != keys("pve2") {
 		t.Error("pve2 has another gossip key than pve1, want the same")
 	}
-	if !l.ends("pve2").After(time.Now()) {
+	if !l.certificateExpiry("pve2").After(time.Now()) {
 		t.Error("the certificate of pve2 has expired, want it renewed")
 	}
 
@@ -244,14 +244,14 @@ func expiredHostReturnsUnlessRevoked(l *lab) {
 		r := l.hlctl("audit")
 		return strings.Contains(inOneLine(r.stdout), "as agent@pve3"), r.String()
 	})
-	if state, r := l.state("pve3"); state == "online" {
+	if state, r := l.hostState("pve3"); state == "online" {
 		t.Errorf("pve3 is back: %s", r)
 	}
 	expect.Equal(t, "serial of pve3", l.serial("pve3"), gone)
 	if keys("pve3") == keys("pve1") {
 		t.Error("the revoked pve3 has the new gossip key")
 	}
-	if !l.ends("pve3").Before(time.Now()) {
+	if !l.certificateExpiry("pve3").Before(time.Now()) {
 		t.Error("the revoked pve3 has a valid certificate")
 	}
 }

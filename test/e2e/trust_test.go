@@ -19,7 +19,7 @@ import (
 )
 
 func TestTrustEndsWithARevocation(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{hosts: 4})
 
 	l.stage("a viewer plans until it is revoked", viewerPlansUntilRevoked)
@@ -48,8 +48,8 @@ func (l *lab) awaitCertificate(host string) {
 	})
 }
 
-// state is what hlctl hosts says of a host.
-func (l *lab) state(host string) (string, result) {
+// hostState is what hlctl hosts says of a host.
+func (l *lab) hostState(host string) (string, result) {
 	r := l.hlctl("hosts", "-o", "json")
 	var hosts []struct{ Name, State string }
 	if err := json.Unmarshal([]byte(r.stdout), &hosts); err != nil {
@@ -64,7 +64,7 @@ func (l *lab) state(host string) (string, result) {
 }
 
 func TestCertificateRenewalsInterruptNoCall(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	const life, renewals, callers = 6 * time.Second, 20, 4
 	l := newLab(t, options{hosts: 1})
 	l.knowsEnrolment("pve1")
@@ -73,8 +73,8 @@ func TestCertificateRenewalsInterruptNoCall(t *testing.T) {
 	mustWrite(t, l.path(config), l.read(config)+"certificateLife: 6s\n")
 	l.fault("controller-kill", "controller-1")
 	l.fault("agent-kill", "pve1")
-	l.short(pki.RoleAgent, "pve1", life)
-	l.short(pki.RoleController, "controller-1", life)
+	l.issueShortCertificate(pki.RoleAgent, "pve1", life)
+	l.issueShortCertificate(pki.RoleController, "controller-1", life)
 
 	l.fault("controller-start", "controller-1")
 	l.fault("agent-start", "pve1")
@@ -85,7 +85,7 @@ func TestCertificateRenewalsInterruptNoCall(t *testing.T) {
 	for range callers {
 		all.Go(func() {
 			for !over.Load() {
-				if state, r := l.state("pve1"); state != "online" {
+				if state, r := l.hostState("pve1"); state != "online" {
 					t.Errorf("pve1 is %q: %s", state, r)
 					return
 				}
@@ -120,7 +120,7 @@ func revokedHostStaysOut(l *lab) {
 	}
 	l.eventually("pve1 to go by the list", func() (bool, string) { return lists("pve1") })
 	l.eventually("pve2 to be spoken to no more", func() (bool, string) {
-		state, r := l.state("pve2")
+		state, r := l.hostState("pve2")
 		return state != "online", r.String()
 	})
 
@@ -130,7 +130,7 @@ func revokedHostStaysOut(l *lab) {
 	l.fault("agent-kill", "pve2")
 	l.fault("agent-start", "pve2")
 	l.awaitOnline("pve1")
-	if state, r := l.state("pve2"); state == "online" {
+	if state, r := l.hostState("pve2"); state == "online" {
 		t.Errorf("pve2 is back: %s", r)
 	}
 }
@@ -145,7 +145,7 @@ func removedHostStaysOut(l *lab) {
 	r.mustExit(t, 0)
 	r.wantStdout(t, "will only be locked out")
 	// The Spec was not applied: nobody asks for it any more.
-	if state, r := l.state("pve4"); state != "" {
+	if state, r := l.hostState("pve4"); state != "" {
 		t.Errorf("pve4 is %s: %s", state, r)
 	}
 	if r := l.hlctl("status", "-o", "json"); !strings.Contains(r.stdout, `"paused": ""`) {

@@ -15,7 +15,7 @@ import (
 
 // A node gets an old system disk back, with its files and the volumes of its pods. A server becomes a new etcd member.
 func TestUndoBringsBackASystemDisk(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{})
 	l.changeSpec(withGuestKeys("k3s-4", doc{"host": "pve3", "k3s": doc{"role": "agent"}}), withGuestKeys("k3s-4", l.staticAddress(".104")))
 	l.applyChanges(func(d doc) { at(d, "defaults")["clone"] = "full" })
@@ -38,7 +38,7 @@ func (l *lab) mustUndo(guest string) {
 	l.mustAnswer(guest, "cat "+undoneFiles, "")
 	l.mustDo(0, "guests", "undo", guest)
 
-	l.mustBeHealthy(names(4)...)
+	l.mustBeHealthy(guestNames(4)...)
 	l.mustAnswer(guest, "cat "+undoneFiles, "mine\nmine")
 	l.mustChangeNothing(l.spec)
 }
@@ -53,16 +53,16 @@ func undoARecreation(l *lab) {
 	secretIsKept(l, processes, a)
 
 	l.mustUndo("k3s-2")
-	l.mustBeClean(names(3)...)
+	l.mustBeClean(guestNames(3)...)
 	expect.Absent(l.t, l.output("k3s-2", "journalctl -u k3s --no-pager"), "removed from the cluster")
 	l.mustDo(0, "guests", "restart", "k3s-2") // k3s starts by itself again
 }
 
 // The last guest is a server in a lab of three hosts, and a worker in a lab of two.
 func TestUndoFromAProxmoxBackupNeedsAnAdoption(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	for _, hosts := range sample([]int{2, 3}, 1) {
-		t.Run(fmt.Sprint(hosts, " nodes"), func(t *testing.T) { adoptAnOlderCopy(newSteadyLab(t, options{hosts: hosts}), names(hosts)) })
+		t.Run(fmt.Sprint(hosts, " nodes"), func(t *testing.T) { adoptAnOlderCopy(newSteadyLab(t, options{hosts: hosts}), guestNames(hosts)) })
 	}
 }
 
@@ -84,7 +84,7 @@ func adoptAnOlderCopy(l *lab, guests []string) {
 
 	l.mustDo(0, "guests", "adopt", guest)
 	l.mustBeHealthy(guests...)
-	l.settles(l.spec, guests...)
+	l.mustSettleInOneApply(l.spec, guests...)
 	l.mustAnswer(guest, "cat /root/photos", "family")
 
 	host := l.confOf(guest).host

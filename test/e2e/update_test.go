@@ -18,10 +18,10 @@ import (
 
 // A client writes throughout, and no acknowledged write may be lost.
 func TestHostMaintenanceKeepsTheQuorum(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{})
 	l.patience = 10 * time.Minute
-	guests := names(3)
+	guests := guestNames(3)
 	hosts := sample(l.hostNames(), 1)
 	machines := slices.Clone(hosts)
 	for i, host := range hosts {
@@ -37,7 +37,7 @@ func TestHostMaintenanceKeepsTheQuorum(t *testing.T) {
 	})
 
 	servers := l.openEtcd("k3s-1")
-	ledger := sync.OnceValue(keepWriting(servers.through(1), servers.through(2)))
+	ledger := sync.OnceValue(keepWriting(servers.clientFor(1), servers.clientFor(2)))
 	defer ledger()
 	checkQuorum := l.watchQuorumOf(1, 2, 3)
 
@@ -60,7 +60,7 @@ func TestHostMaintenanceKeepsTheQuorum(t *testing.T) {
 	})
 
 	checkQuorum()
-	l.mustHaveWrites(servers.through(1), ledger())
+	l.mustHaveWrites(servers.clientFor(1), ledger())
 }
 
 func drainedHostComesBack(l *lab) {
@@ -80,9 +80,9 @@ func drainedHostComesBack(l *lab) {
 }
 
 func TestUpdateOfTheOnlyHostCoversTwoSpecs(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 1})
-	trial := l.edited(l.spec, func(d doc) {
+	trial := l.writeEditedSpec(l.spec, func(d doc) {
 		nic := doc{"network": "lan", "ip": l.net + ".120/24"}
 		d["name"] = "trial"
 		d["guests"] = doc{"try": doc{"host": "pve1", "vmid": 220, "networks": []doc{nic}, "k3s": doc{"role": "server"}}}
@@ -138,9 +138,9 @@ func updatePausesBothClusters(l *lab) {
 	l.mustHaveBooted(boots())
 
 	server := l.openEtcd("k3s-1")
-	ledger := keepWriting(server.through(1))
+	ledger := keepWriting(server.clientFor(1))
 	l.mustDo(0, "update", "--hosts")
-	l.mustHaveWrites(server.through(1), ledger())
+	l.mustHaveWrites(server.clientFor(1), ledger())
 	l.mustHaveBooted(boots(), "pve1", "k3s-1", "try")
 	l.mustTouchNothing(l.mustDo(0, "update", "--hosts"))
 }

@@ -16,10 +16,10 @@ import (
 
 // Each Spec here has a window that is open now, and that closes later than the one before. So each is a new window.
 func TestUpdateWindowUpdatesGuestsAndNotifiesOnce(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{hosts: 2})
 	results := l.receiveNotifications("Updates of homelab")
-	spec := l.hasty(l.spec, oneServer, func(d doc) { at(d, "defaults", "timeouts")["drain"] = "1s" })
+	spec := l.withShortTimeouts(l.spec, oneServer, func(d doc) { at(d, "defaults", "timeouts")["drain"] = "1s" })
 	l.mustApply(spec, 0)
 
 	opened := time.Now().UTC().Add(-time.Hour)
@@ -27,7 +27,7 @@ func TestUpdateWindowUpdatesGuestsAndNotifiesOnce(t *testing.T) {
 	nextWindow := func() {
 		t.Helper()
 		closes = closes.Add(time.Minute)
-		spec = l.edited(spec, func(d doc) {
+		spec = l.writeEditedSpec(spec, func(d doc) {
 			d["updates"] = doc{"window": "daily " + opened.Format("15:04") + "-" + closes.Format("15:04") + " UTC"}
 		})
 		l.mustApply(spec, 0)
@@ -69,13 +69,13 @@ func TestUpdateWindowUpdatesGuestsAndNotifiesOnce(t *testing.T) {
 		t.Errorf("the deferred restart has left a cordon: %s", r)
 	}
 
-	spec = l.edited(spec, func(d doc) { at(d, "k3s")["overrideBudgets"] = "always" })
+	spec = l.writeEditedSpec(spec, func(d doc) { at(d, "k3s")["overrideBudgets"] = "always" })
 	nextWindow()
 	awaitResult(3, "k3s-2: overrode PodDisruptionBudget default/photos")
 	l.mustHaveBooted(boots(), "k3s-2", "k3s-2")
 
 	// A failure stops the windows.
-	spec = l.edited(spec, func(d doc) {
+	spec = l.writeEditedSpec(spec, func(d doc) {
 		at(d, "defaults", "timeouts")["verify"] = "1s"
 		at(d, "guests", "k3s-2")["verify"] = []string{"test ! -e /etc/broken"}
 	})

@@ -34,10 +34,10 @@ const sharedAddress = siteNet + ".254"
 // real kubelet ends the application, then the storage, and systemd then stops k3s. The node got the product's
 // hook while it ran.
 func TestUPSShutdownStopsApplicationsBeforeStorage(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	kubelet := filepath.Join(bin, "deps", "kubernetes-server", "bin", "kubelet")
 	if _, err := os.Stat(kubelet); err != nil {
-		lacks(t, kubelet)
+		skipForMissing(t, kubelet)
 	}
 
 	s := newContainerSite(t, "shutdown.tar")
@@ -156,8 +156,8 @@ func newContainerSite(t *testing.T, debian string) *site {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fmt.Fprintln(undertaker, top)
-	t.Cleanup(func() { buryGroups(t, top); removeAll(top); fmt.Fprintln(undertaker, "-"+top) })
+	fmt.Fprintln(reaper, top)
+	t.Cleanup(func() { removeControlGroups(t, top); removeAll(top); fmt.Fprintln(reaper, "-"+top) })
 	s := &site{top: top, lab: &lab{t: t}}
 	unpack := exec.CommandContext(t.Context(), "sh", "-c", `mkdir bin base && tar -C base -xpf "$0"`, tar)
 	unpack.Dir = top
@@ -197,7 +197,7 @@ func (s *site) boot(name string, options ...string) *container {
 	}()
 
 	s.eventually(name+" to boot", func() (bool, string) {
-		for _, group := range groups(s.top) {
+		for _, group := range controlGroups(s.top) {
 			procs, _ := os.ReadFile(filepath.Join(group, name, "payload", "init.scope", "cgroup.procs"))
 			if pids := strings.Fields(string(procs)); len(pids) == 1 {
 				c.init = pids[0]

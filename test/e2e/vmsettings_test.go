@@ -50,7 +50,7 @@ var classes = []struct {
 }
 
 func TestVMSettingsOfANodeFollowTheSpec(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
 	l.mustApply(l.spec, 0)
 
@@ -63,7 +63,7 @@ func TestVMSettingsOfANodeFollowTheSpec(t *testing.T) {
 		l.qm("pve1", "migrate", "201", "pve2", "--online", "--with-local-disks")
 		l.awaitNote(l.spec, "k3s-1", "guests.k3s-1.host")
 		l.changeSpec(withGuestKeys("k3s-1", doc{"host": "pve2"}))
-		l.settles(l.spec, names(2)...)
+		l.mustSettleInOneApply(l.spec, guestNames(2)...)
 	})
 }
 
@@ -116,18 +116,20 @@ func changeEachClass(l *lab) {
 // A guest gets a second interface, loses its balloon and has a disk excluded from backups, although Proxmox rejects
 // another of its changes. Templates and retained disks are in no backup; clones and a disk that comes back are.
 func TestVMSettingsChangeDespiteARejectedOption(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 1})
 	first := doc{"network": "lan", "ip": l.net + ".120/24"}
 	second := loopbacktest.Network(t)
-	spec := l.edited(l.spec, func(d doc) {
+	spec := l.writeEditedSpec(l.spec, func(d doc) {
 		delete(d, "k3s")
 		at(d, "networks")["servers"] = doc{"subnet": second + ".0/24", "vlan": 20}
 		at(d, "hosts", "pve1", "bridges")["servers"] = "vmbr0"
 		d["guests"] = doc{"web": doc{"host": "pve1", "clone": "linked", "networks": []doc{first}}}
 	})
 
-	set := func(keys doc) { spec = l.edited(spec, func(d doc) { maps.Copy(at(d, "guests", "web"), keys) }) }
+	set := func(keys doc) {
+		spec = l.writeEditedSpec(spec, func(d doc) { maps.Copy(at(d, "guests", "web"), keys) })
+	}
 	mustLeaveOut := func(want int) {
 		t.Helper()
 		files, _ := filepath.Glob(filepath.Join(l.dir, "hosts/pve1/root/etc/pve/qemu-server/*.conf"))
@@ -175,7 +177,7 @@ func TestVMSettingsChangeDespiteARejectedOption(t *testing.T) {
 	l.mustChangeNothing(spec)
 
 	set(l.staticAddress(".121"))
-	spec = l.edited(spec, func(d doc) { at(d, "networks", "lan")["gateway"] = l.net + ".2" })
+	spec = l.writeEditedSpec(spec, func(d doc) { at(d, "networks", "lan")["gateway"] = l.net + ".2" })
 	l.mustApply(spec, 0)
 	l.mustHave("web", "ip="+l.net+".121/24", "gw="+l.net+".2")
 	expect.Contains(t, l.output("web", "ip -j addr"), l.net+".121")

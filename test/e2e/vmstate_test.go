@@ -176,9 +176,9 @@ func (l *lab) mustHaveNoPlaceholder() {
 	}
 }
 
-// still is everything of the guests' VMs that must stay byte for byte: their
+// guestFingerprints is everything of the guests' VMs that must stay byte for byte: their
 // configurations, and what was written on their data disks.
-func (l *lab) still(guests ...string) map[string]string {
+func (l *lab) guestFingerprints(guests ...string) map[string]string {
 	l.t.Helper()
 	all := map[string]string{}
 	for _, guest := range guests {
@@ -204,7 +204,7 @@ func (l *lab) still(guests ...string) map[string]string {
 // mustBeStill wants nothing of what still gave to be another.
 func (l *lab) mustBeStill(before map[string]string, guests ...string) {
 	l.t.Helper()
-	now := l.still(guests...)
+	now := l.guestFingerprints(guests...)
 	for _, what := range slices.Sorted(maps.Keys(before)) {
 		if now[what] != before[what] {
 			l.t.Errorf("%s was touched: %.800q, was %.800q", what, now[what], before[what])
@@ -215,8 +215,8 @@ func (l *lab) mustBeStill(before map[string]string, guests ...string) {
 	}
 }
 
-// others are the lab's guests but one.
-func (l *lab) others(guest string) []string {
+// guestsExcept are the lab's guests but one.
+func (l *lab) guestsExcept(guest string) []string {
 	l.t.Helper()
 	var list []string
 	for _, c := range l.confs() {
@@ -233,14 +233,14 @@ func (l *lab) etcdFiles(guest string) string {
 	return filepath.Join(l.guestFiles(guest), "var/lib/rancher/k3s/server/tls/etcd")
 }
 
-// keepsake is what lies of some VMs on all hosts: their configurations and what is
+// vmSnapshot is what lies of some VMs on all hosts: their configurations and what is
 // written of their volumes, by what it is.
-type keepsake map[string]string
+type vmSnapshot map[string]string
 
-// keep looks at the VMs with the given VMIDs.
-func (l *lab) keep(vmids ...string) keepsake {
+// snapshotVMs looks at the VMs with the given VMIDs.
+func (l *lab) snapshotVMs(vmids ...string) vmSnapshot {
 	l.t.Helper()
-	k := keepsake{}
+	k := vmSnapshot{}
 	for _, c := range l.confs() {
 		if slices.Contains(vmids, c.vmid) {
 			k["configuration "+c.host+"/"+c.vmid] = c.text
@@ -280,9 +280,9 @@ func (l *lab) keep(vmids ...string) keepsake {
 
 // mustBeAsBefore wants all that was kept to be there as it was, byte for byte, and
 // nothing more.
-func (l *lab) mustBeAsBefore(before keepsake, after string, vmids ...string) {
+func (l *lab) mustBeAsBefore(before vmSnapshot, after string, vmids ...string) {
 	l.t.Helper()
-	now := l.keep(vmids...)
+	now := l.snapshotVMs(vmids...)
 	for what, was := range before {
 		if is, ok := now[what]; !ok {
 			l.t.Errorf("%s: %s is gone", after, what)
@@ -299,10 +299,10 @@ func (l *lab) mustBeAsBefore(before keepsake, after string, vmids ...string) {
 
 // mustBeConfiguredAs wants the configuration of one VM, HOST/VMID, to be as it was;
 // the disks of one that runs change.
-func (l *lab) mustBeConfiguredAs(before keepsake, vm string) {
+func (l *lab) mustBeConfiguredAs(before vmSnapshot, vm string) {
 	l.t.Helper()
 	_, vmid, _ := strings.Cut(vm, "/")
-	if was, is := before["configuration "+vm], l.keep(vmid)["configuration "+vm]; is != was {
+	if was, is := before["configuration "+vm], l.snapshotVMs(vmid)["configuration "+vm]; is != was {
 		l.t.Errorf("VM %s was changed.\nbefore:\n%s\nnow:\n%s", vm, was, is)
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func TestVolumesAndNodeSettingsAreNeverLostSilently(t *testing.T) {
-	begin(t)
+	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
 	l.mustApply(l.spec, 0)
 
@@ -33,7 +33,7 @@ func (l *lab) addVolume(server, node, name, folder string) {
 func TestVolumesComeBackFromProxmoxBackups(t *testing.T) {
 	const folder = k3s.StorageDir + "/pvc-photos"
 
-	begin(t)
+	runInParallel(t)
 	l := newLab(t, options{more: []string{"--layout", "lvm"}})
 	l.shareStorage()
 	g := newGuideReader(l)

@@ -79,7 +79,7 @@ func addServerNames(settings map[string][]string, servers ...string) {
 func (c *cluster) restoreStoppedCluster() {
 	servers := foreignVMs[:3]
 	files := c.ownFiles()
-	restore := c.snapshot()
+	restore := c.takeSnapshot()
 	if doctor := c.try("hlctl", "doctor").String(); !strings.Contains(doctor, "can be restored") {
 		c.t.Errorf("want a successful rehearsal:\n%s", doctor)
 	}
@@ -111,7 +111,7 @@ func (c *cluster) adoptWithoutRestart() {
 	// The Spec only has what import cannot know, such as the image and the source of k3s.
 	start, _, _ := strings.Cut(specText, "guests:")
 	_, source, _ := strings.Cut(specText, oldVersion)
-	c.write("homelab.yaml", strings.Replace(start, "@KEY@", c.must("cat", "lab/pki/id_ed25519.pub"), 1))
+	c.writeFile("homelab.yaml", strings.Replace(start, "@KEY@", c.must("cat", "lab/pki/id_ed25519.pub"), 1))
 	processes := c.processes()
 
 	c.mustHaveNoFailure(c.askDuring(func() {

@@ -59,7 +59,7 @@ func TestBenchOneReplica(t *testing.T) {
 
 			seen = c.askDeployment(solo.Name, soloURL, func() { update(c) })
 			c.mustHaveChanged("bootID", boots, guests...)
-			fmt.Printf("%-6s %s: %d of %d requests failed, in %.0f s and %d moves\n", "", name, len(seen.failures), seen.requests, seen.took.Seconds(), c.moves(solo))
+			fmt.Printf("%-6s %s: %d of %d requests failed, in %.0f s and %d moves\n", "", name, len(seen.failures), seen.requests, seen.took.Seconds(), c.countReplacementPods(solo))
 		})
 		return seen
 	}
@@ -116,14 +116,14 @@ func measureCrash(t *testing.T, heal string) (started, answered time.Duration) {
 		c := useCluster(t)
 		usual := c.must("cat", "homelab.yaml")
 		c.set("onUnhealthy", "repair")
-		c.write("homelab.yaml", c.must("cat", "homelab.yaml")+"\nheal: "+heal+"\n")
+		c.writeFile("homelab.yaml", c.must("cat", "homelab.yaml")+"\nheal: "+heal+"\n")
 		c.hlctl(0, apply)
 		c.deploySolo("worker-2")
 		t.Cleanup(func() {
 			c.await("the repair", func() error {
 				return inSite(context.WithoutCancel(t.Context()), strings.Fields("hlctl "+apply)...).Run()
 			})
-			c.write("homelab.yaml", usual)
+			c.writeFile("homelab.yaml", usual)
 			c.hlctl(0, apply)
 		})
 
@@ -133,7 +133,7 @@ func measureCrash(t *testing.T, heal string) (started, answered time.Duration) {
 			c.must("timeout", "180", "sh", "-c", "until hl-lab qm "+labDir+" pve2 list | grep -q 'worker-2 *running'; do sleep 0.3; done")
 			started = time.Since(began)
 		}
-		c.must("timeout", "600", "sh", "-c", "sleep 1; until "+strings.Join(ask(soloURL), " ")+" | grep -q ^ok; do sleep 0.5; done")
+		c.must("timeout", "600", "sh", "-c", "sleep 1; until "+strings.Join(clientCommand(soloURL), " ")+" | grep -q ^ok; do sleep 0.5; done")
 		answered = time.Since(began)
 	})
 	return started, answered
@@ -151,8 +151,8 @@ func TestBenchKilledWorker(t *testing.T) {
 	}
 }
 
-// median returns the median time of five runs of a command.
-func (c *cluster) median(exit int, line string) time.Duration {
+// medianRunTime returns the median time of five runs of a command.
+func (c *cluster) medianRunTime(exit int, line string) time.Duration {
 	c.t.Helper()
 	var times []time.Duration
 	for range 5 {
@@ -186,23 +186,23 @@ func TestBenchPlanWithManyPods(t *testing.T) {
 	c := useCluster(t)
 	c.deploy(application{Nodes: []string{"worker-1"}})
 	memory := c.setting("memory")
-	c.set("memory", other(memory, "4GiB", "3GiB"))
+	c.set("memory", otherValue(memory, "4GiB", "3GiB"))
 	defer c.set("memory", memory)
-	few := c.median(2, "hlctl "+plan)
+	few := c.medianRunTime(2, "hlctl "+plan)
 
 	var manifest strings.Builder
 	for i := range deployments {
 		fmt.Fprintf(&manifest, idleDeployment, i, replicas)
 	}
-	c.write("many.yaml", manifest.String())
+	c.writeFile("many.yaml", manifest.String())
 	c.kubectl("create namespace many")
 	defer c.kubectl("delete namespace many")
 	c.kubectl("create -f many.yaml")
 	c.kubectl(fmt.Sprintf("wait -n many deployments --all --timeout=10m --for=jsonpath={.status.replicas}=%d", replicas))
 
 	c.hlctl(2, plan, "default/web") // a plan that has given up on the workloads would be fast, too
-	many := c.median(2, "hlctl "+plan)
-	list := c.median(0, "kubectl get pods -A -o json")
+	many := c.medianRunTime(2, "hlctl "+plan)
+	list := c.medianRunTime(0, "kubectl get pods -A -o json")
 	times := (many - few).Seconds() / list.Seconds()
 	plantest.Figure(t, times <= bound, "a plan that drains, with %d pods: from %.2f s to %.2f s, which is %.2f times the %.2f s of kubectl get pods (bound %.0f)",
 		deployments*replicas, few.Seconds(), many.Seconds(), times, list.Seconds(), bound)

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// ask returns the command with which the client asks a URL: once, or until its standard input ends.
-func ask(url string) []string {
+// clientCommand returns the command with which the client asks a URL: once, or until its standard input ends.
+func clientCommand(url string) []string {
 	return []string{"ip", "netns", "exec", "client", "app", "-ask=" + url}
 }
 
@@ -16,7 +16,7 @@ func ask(url string) []string {
 func (c *cluster) startClient(url string, flags ...string) (stop func() string) {
 	c.t.Helper()
 	var out strings.Builder
-	client := inSite(c.t.Context(), append(ask(url), flags...)...)
+	client := inSite(c.t.Context(), append(clientCommand(url), flags...)...)
 	client.Stdout, client.Stderr = &out, &out
 	stdin, err := client.StdinPipe()
 	if err != nil {
@@ -39,7 +39,7 @@ func (c *cluster) startClient(url string, flags ...string) (stop func() string) 
 func (c *cluster) awaitAnswer(url string) (answer string) {
 	c.t.Helper()
 	c.await(url, func() error {
-		answer = c.must(ask(url)...)
+		answer = c.must(clientCommand(url)...)
 		if !strings.HasPrefix(answer, "ok") {
 			return errors.New(answer)
 		}

@@ -77,14 +77,14 @@ func (c *cluster) startLab() {
 	c.script("guest-image.sh")
 	c.script("app-image.sh", "app", "SIGTERM", "/run/site/lab/files/app.tar")
 	c.script("release.sh", oldVersion)
-	c.write("homelab.yaml", strings.Replace(specText, "@KEY@", c.must("cat", "lab/pki/id_ed25519.pub"), 1))
+	c.writeFile("homelab.yaml", strings.Replace(specText, "@KEY@", c.must("cat", "lab/pki/id_ed25519.pub"), 1))
 }
 
 func (c *cluster) build() {
 	c.t.Helper()
 	c.hlctl(0, apply)
 	c.script("client.sh", c.mustInGuest("server-1", "cat /var/lib/rancher/k3s/server/token"))
-	c.write("kubeconfig", c.must("hlctl", "kubeconfig"))
+	c.writeFile("kubeconfig", c.must("hlctl", "kubeconfig"))
 }
 
 func (c *cluster) restartDaemons() {
@@ -109,7 +109,7 @@ func (c *cluster) setting(key string) string {
 // set changes such a key in the Spec's file.
 func (c *cluster) set(key, value string) {
 	c.t.Helper()
-	c.write("homelab.yaml", strings.Replace(c.must("cat", "homelab.yaml"), key+": "+c.setting(key), key+": "+value, 1))
+	c.writeFile("homelab.yaml", strings.Replace(c.must("cat", "homelab.yaml"), key+": "+c.setting(key), key+": "+value, 1))
 }
 
 // nodeInfo returns a field of each Node's status.nodeInfo, by the Node's name.

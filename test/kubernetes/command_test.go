@@ -122,8 +122,8 @@ func (c *cluster) await(what string, check func() error) {
 	}
 }
 
-// write writes a file of the site.
-func (c *cluster) write(name, text string) {
+// writeFile writes a file of the site.
+func (c *cluster) writeFile(name, text string) {
 	c.t.Helper()
 	if err := os.WriteFile(theSite.path(name), []byte(text), 0o600); err != nil {
 		c.t.Fatal(err)

@@ -44,7 +44,7 @@ func useForeignCluster(t *testing.T) *cluster {
 	case siteHas("homelab.yaml"):
 		t.Skip("the test needs empty containers, and the site has a cluster")
 	default:
-		c.write(foreignMark, "")
+		c.writeFile(foreignMark, "")
 		c.startLab()
 		c.buildForeign()
 	}
@@ -64,7 +64,7 @@ func (c *cluster) buildForeign() {
 
 	c.script("client.sh", foreignToken)
 	kubeconfig := c.must(foreignVMs[0].ssh("k3s kubectl config view --raw --flatten")...)
-	c.write("kubeconfig", strings.Replace(kubeconfig, "127.0.0.1", "10.77.0.101", 1))
+	c.writeFile("kubeconfig", strings.Replace(kubeconfig, "127.0.0.1", "10.77.0.101", 1))
 	for _, node := range guests {
 		c.kubectl("wait --timeout=3m --for=create node/" + node)
 	}

@@ -14,7 +14,7 @@ func (c *cluster) applyTemplate(name string, values any) {
 	if err := template.Must(template.ParseFiles("testdata/"+name)).Execute(&manifest, values); err != nil {
 		c.t.Fatal(err)
 	}
-	c.write(name, manifest.String())
+	c.writeFile(name, manifest.String())
 	c.kubectl("apply -f " + name)
 }
 

@@ -13,7 +13,7 @@ func TestPackagesAreAddedToRunningGuests(t *testing.T) {
 	c := useCluster(t)
 	original := c.must("cat", "homelab.yaml")
 	add := func(name string) {
-		c.write("homelab.yaml", strings.Replace(original, "cloudInit: {", "cloudInit: {packages: ["+name+"], ", 1))
+		c.writeFile("homelab.yaml", strings.Replace(original, "cloudInit: {", "cloudInit: {packages: ["+name+"], ", 1))
 	}
 	name := fmt.Sprint("added", time.Now().Unix())
 	c.script("publish.sh", name)
@@ -26,7 +26,7 @@ func TestPackagesAreAddedToRunningGuests(t *testing.T) {
 	c.hlctl(0, "exec --all -- test -e /etc/"+name)
 	c.hlctl(0, apply, "nothing to do")
 
-	c.write("homelab.yaml", original)
+	c.writeFile("homelab.yaml", original)
 	c.hlctl(0, apply, "nothing to do")
 	c.hlctl(0, "exec --all -- test -e /etc/"+name)
 	c.mustHaveChanged("bootID", before)

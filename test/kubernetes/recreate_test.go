@@ -14,7 +14,7 @@ func TestRecreationKeepsTheFilesOfAWorkerThatWasBuiltByHand(t *testing.T) {
 	c := useCluster(t)
 	usual := c.must("cat", "homelab.yaml")
 	t.Cleanup(func() {
-		c.write("homelab.yaml", usual)
+		c.writeFile("homelab.yaml", usual)
 		c.hlctl(0, apply)
 		c.hlctl(0, "guests delete media --yes --destroy media")
 	})
@@ -33,12 +33,12 @@ func TestRecreationKeepsTheFilesOfAWorkerThatWasBuiltByHand(t *testing.T) {
 	expect.Contains(t, imported, "image: debian-13", "name: media.home.test")
 	expect.Absent(t, imported, "ciuser")
 	imported = strings.Replace(imported, "image: debian-13", "image: debian", 1) // the site has that system only as a file
-	c.write("homelab.yaml", strings.Replace(imported, ", mount: /srv/media", "", 1))
+	c.writeFile("homelab.yaml", strings.Replace(imported, ", mount: /srv/media", "", 1))
 	c.hlctl(0, "guests adopt media -f homelab.yaml --yes")
 	c.hlctl(0, apply)
 	c.hlctl(3, recreate, "mount: /srv/media")
 
-	c.write("homelab.yaml", imported)
+	c.writeFile("homelab.yaml", imported)
 	c.hlctl(0, apply, "nothing to do")
 	c.hlctl(0, recreate)
 	c.mustInGuest("media", "grep x-homelab /etc/fstab")

@@ -57,8 +57,8 @@ func (c *cluster) mustHaveNoCordon() {
 	}
 }
 
-// other returns the one of two values that is not the present one, so that a test also changes a kept cluster.
-func other(present, a, b string) string {
+// otherValue returns the one of two values that is not the present one, so that a test also changes a kept cluster.
+func otherValue(present, a, b string) string {
 	if present == a {
 		return b
 	}
@@ -87,14 +87,14 @@ func TestUpdateWithABudgetFailsNoRequest(t *testing.T) {
 func TestRollingChangeOfMemoryFailsNoRequest(t *testing.T) {
 	c := useCluster(t)
 	c.deploy(application{Nodes: together, Start: slowStart})
-	c.set("memory", other(c.setting("memory"), "4GiB", "3GiB"))
+	c.set("memory", otherValue(c.setting("memory"), "4GiB", "3GiB"))
 	c.rollWithoutFailure(apply, "bootID", guests)
 }
 
 func TestRollingRecreationFailsNoRequest(t *testing.T) {
 	c := useCluster(t)
 	c.deploy(application{Nodes: apart, Start: slowStart})
-	c.set("final_message", other(c.setting("final_message"), "up", "running"))
+	c.set("final_message", otherValue(c.setting("final_message"), "up", "running"))
 	c.hlctl(0, apply)
 	c.rollWithoutFailure("guests recreate --outdated --yes", "machineID", guests)
 }
@@ -118,7 +118,7 @@ func TestRollingUpgradeFailsNoRequest(t *testing.T) {
 
 // prepareUpgrade publishes the other patch release, and returns the command that installs it.
 func (c *cluster) prepareUpgrade() string {
-	version := other(c.setting("version"), oldVersion, newVersion)
+	version := otherValue(c.setting("version"), oldVersion, newVersion)
 	c.script("release.sh", version)
 	c.set("version", version)
 	line := "k3s upgrade --yes " + version

@@ -59,7 +59,7 @@ func (c *cluster) keepSoloUp(change func()) {
 	if got := c.kubectl("get deployment solo -o jsonpath={.metadata.generation}"); got != "1" {
 		c.t.Errorf("solo has the generation %s; want 1", got)
 	}
-	if c.moves(solo) == 0 {
+	if c.countReplacementPods(solo) == 0 {
 		c.t.Error("solo was not moved")
 	}
 	c.kubectl("wait --for=delete --timeout=30s pods -l homelab/released")
@@ -68,8 +68,8 @@ func (c *cluster) keepSoloUp(change func()) {
 	}
 }
 
-// moves returns how many replacement pods a Deployment has got.
-func (c *cluster) moves(s single) int {
+// countReplacementPods returns how many replacement pods a Deployment has got.
+func (c *cluster) countReplacementPods(s single) int {
 	c.t.Helper()
 	uid := c.kubectl("get replicasets -l name=" + s.Name + " -o jsonpath={.items[0].metadata.uid}")
 	return len(strings.Fields(c.kubectl("get events -o name --field-selector=reason=SuccessfulCreate,involvedObject.uid="+uid))) - 1
@@ -84,7 +84,7 @@ func (c *cluster) mustHaveBeenEvicted(roll result, all ...single) {
 	}
 
 	for _, s := range all {
-		moves := c.moves(s)
+		moves := c.countReplacementPods(s)
 		c.t.Logf("%s was moved %d times", s.Name, moves)
 		if moves < 1 || moves > 2 {
 			c.t.Errorf("%s was moved %d times; want once or twice", s.Name, moves)

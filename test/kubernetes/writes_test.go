@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// snapshot takes an etcd snapshot, and returns the words of hlctl that restore it.
-func (c *cluster) snapshot() (restore string) {
+// takeSnapshot takes an etcd snapshot, and returns the words of hlctl that restore it.
+func (c *cluster) takeSnapshot() (restore string) {
 	c.t.Helper()
 	name := "at-" + time.Now().Format("0102-150405")
 	c.hlctl(0, "k3s snapshot --yes --name "+name)
@@ -64,7 +64,7 @@ func TestNewMountLosesNoWrite(t *testing.T) {
 	}
 	guest := guests[next]
 	ledgers := c.deployLedgers(guest)
-	c.write("homelab.yaml", strings.Replace(spec, guest+": {", guest+": {dataDisks: [{size: 1GiB, mount: "+volumesFolder+"}], ", 1))
+	c.writeFile("homelab.yaml", strings.Replace(spec, guest+": {", guest+": {dataDisks: [{size: 1GiB, mount: "+volumesFolder+"}], ", 1))
 	c.mustKeepWrites(ledgers, func() { c.hlctl(0, apply) })
 	c.mustHaveRunPreStop(ledgers)
 	c.mustInGuest(guest, "mountpoint "+volumesFolder)
@@ -76,7 +76,7 @@ func TestRestoreWithAWebhookAndARecreatedWorkerLosesNoWrite(t *testing.T) {
 	c := useCluster(t)
 	ledgers := c.deployLedgers("worker-1", "server-2")
 	c.deployWebhook("worker-1")
-	restore := c.snapshot()
+	restore := c.takeSnapshot()
 	c.hlctl(0, "guests recreate worker-2 --yes")
 	c.mustKeepWrites(ledgers, func() { c.hlctl(0, restore) })
 	c.mustHaveRunPreStop(ledgers)
@@ -90,7 +90,7 @@ func TestRestoreWithoutAnAPIAndPastABrokenWebhookLosesNoWrite(t *testing.T) {
 	c := useCluster(t)
 	ledgers := c.deployLedgers("worker-1", "server-2")
 	c.deployWebhook("worker-2")
-	restore := c.snapshot()
+	restore := c.takeSnapshot()
 	// It would hold up the recreation too. The snapshot brings it back.
 	c.kubectl("delete validatingwebhookconfiguration policy")
 	c.hlctl(0, "guests recreate worker-2 --yes")

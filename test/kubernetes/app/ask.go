@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// ask prints a line for each request: "ok" and the answer, or its time and its error. A slow request delays no other. Each has two
+// pollURL prints a line for each request: "ok" and the answer, or its time and its error. A slow request delays no other. Each has two
 // seconds, and none is repeated, except by net/http when the server closes an idle connection.
-func ask(url string, keepAlive bool) {
+func pollURL(url string, keepAlive bool) {
 	client := &http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: !keepAlive}}
 	done := make(chan struct{})
 	go func() {

@@ -36,7 +36,7 @@ func (l *ledger) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		l.entries = append(l.entries, entry...)
 		fmt.Fprint(w, entry)
 	case "/preStop":
-		_ = record("preStop") // the test misses the line
+		_ = recordEvent("preStop") // the test misses the line
 	default:
 		_, _ = w.Write(l.entries)
 	}
@@ -66,13 +66,13 @@ func keepLedger(address string, flush time.Duration) error {
 	if err := os.WriteFile(ledgerFile, l.entries, 0o644); err != nil {
 		return err
 	}
-	return record("flushed")
+	return recordEvent("flushed")
 }
 
 // actAsStorage records when it is told to stop.
 func actAsStorage() error {
 	<-stopSignal()
-	return record("ended")
+	return recordEvent("ended")
 }
 
 // stopSignal delivers the STOPSIGNAL of the image test.invalid/ledger. From now on, SIGTERM ends the program at once.
@@ -83,8 +83,8 @@ func stopSignal() <-chan os.Signal {
 	return stop
 }
 
-// record adds ROLE:EVENT to a file that the pods of a Node share.
-func record(event string) error {
+// recordEvent adds ROLE:EVENT to a file that the pods of a Node share.
+func recordEvent(event string) error {
 	file, err := os.OpenFile(eventsFile, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err

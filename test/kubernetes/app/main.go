@@ -32,7 +32,7 @@ func main() {
 	case *crash:
 		log.Fatal("crashing, as asked")
 	case *url != "":
-		ask(*url, *keepAlive)
+		pollURL(*url, *keepAlive)
 	case *listen != "":
 		err = serve(ctx, *listen, *start, *end)
 	case *ledger != "":
@@ -40,7 +40,7 @@ func main() {
 	case *storage:
 		err = actAsStorage()
 	case *event != "":
-		err = record(*event)
+		err = recordEvent(*event)
 	case *webhook != "":
 		err = serveWebhook(ctx, *webhook)
 	default:

@@ -56,8 +56,8 @@ func runContainer() error {
 		return err
 	}
 
-	go obey(control, cmd.Process, disks)
-	go relay(os.NewFile(4, "channel"), channelDir+"/qga.sock")
+	go handleControlMessages(control, cmd.Process, disks)
+	go relayGuestAgent(os.NewFile(4, "channel"), channelDir+"/qga.sock")
 	err = cmd.Wait()
 	if cmd.ProcessState.ExitCode() == nspawnReboots {
 		os.Exit(guestReboots)
@@ -65,8 +65,8 @@ func runContainer() error {
 	return err
 }
 
-// obey passes the power button on to systemd-nspawn, and plugs disks.
-func obey(control *json.Decoder, nspawn *os.Process, disks dataDisks) {
+// handleControlMessages passes the power button on to systemd-nspawn, and plugs disks.
+func handleControlMessages(control *json.Decoder, nspawn *os.Process, disks dataDisks) {
 	var message struct {
 		Do   string
 		Disk system.DataDisk
@@ -87,8 +87,8 @@ func obey(control *json.Decoder, nspawn *os.Process, disks dataDisks) {
 	}
 }
 
-// relay connects the channel to the socket of qemu-guest-agent. While that does not run, requests are lost.
-func relay(channel io.ReadWriter, socket string) {
+// relayGuestAgent connects the channel to the socket of qemu-guest-agent. While that does not run, requests are lost.
+func relayGuestAgent(channel io.ReadWriter, socket string) {
 	request := make([]byte, 64<<10)
 	for {
 		n, err := channel.Read(request)

@@ -123,7 +123,7 @@ func (m *member) forwardTo(ctx context.Context, host string) error {
 			continue
 		}
 		known = cluster.Servers
-		if err := write(serversFile, strings.Join(known, "\n")); err != nil {
+		if err := writeFileAtomically(serversFile, strings.Join(known, "\n")); err != nil {
 			return err
 		}
 	}

@@ -64,5 +64,5 @@ func reconcilePasswd(ctx context.Context, etcd *etcdserver.EtcdServer, c config)
 	if st, err := os.Stat(passwdFile); err == nil && string(own) != stored.Passwd && st.ModTime().Sub(stored.Saved) >= 3*time.Second {
 		return errors.New(passwdFile + " newer than datastore and could cause a cluster outage")
 	}
-	return write(passwdFile, c.passwdText())
+	return writeFileAtomically(passwdFile, c.passwdText())
 }

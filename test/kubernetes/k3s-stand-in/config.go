@@ -107,8 +107,8 @@ func exists(file string) bool {
 	return err == nil
 }
 
-// write replaces a file atomically, and creates its folder.
-func write(file, text string) error {
+// writeFileAtomically replaces a file atomically, and creates its folder.
+func writeFileAtomically(file, text string) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func write(file, text string) error {
 // readOrCreate returns the text of a file. A missing file gets the initial text.
 func readOrCreate(file, initial string) (string, error) {
 	if !exists(file) {
-		return initial, write(file, initial)
+		return initial, writeFileAtomically(file, initial)
 	}
 	text, err := os.ReadFile(file)
 	return strings.TrimSpace(string(text)), err

@@ -32,7 +32,7 @@ func (c config) peerURL() *url.URL {
 // openEtcd starts this server's etcd member, and waits for a quorum. A server without data joins first, or begins a cluster.
 func openEtcd(ctx context.Context, c config, ca authority) (*embed.Etcd, error) {
 	name, err := readOrCreate(etcdDir+"/name", c.newMemberName())
-	err = errors.Join(err, write(etcdTLS.TrustedCAFile, ca.Cert), ca.issue(tlsDir+"/etcd/client", user("etcd"), "127.0.0.1", c.Address.String()))
+	err = errors.Join(err, writeFileAtomically(etcdTLS.TrustedCAFile, ca.Cert), ca.issue(tlsDir+"/etcd/client", userSubject("etcd"), "127.0.0.1", c.Address.String()))
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +138,7 @@ func restore(ctx context.Context, c config, file string) error {
 	if c.Server != "" {
 		return errors.New("cannot perform cluster-reset while server URL is set")
 	}
-	if err := errors.Join(os.RemoveAll(etcdDir), write(resetFlag, "")); err != nil {
+	if err := errors.Join(os.RemoveAll(etcdDir), writeFileAtomically(resetFlag, "")); err != nil {
 		return err
 	}
 	name := c.newMemberName()
@@ -149,7 +149,7 @@ func restore(ctx context.Context, c config, file string) error {
 	if err != nil {
 		return err
 	}
-	if err := write(etcdDir+"/name", name); err != nil {
+	if err := writeFileAtomically(etcdDir+"/name", name); err != nil {
 		return err
 	}
 
@@ -167,5 +167,5 @@ func restore(ctx context.Context, c config, file string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(stored.CA.save(caName), write(passwdFile, c.passwdText()))
+	return errors.Join(stored.CA.save(caName), writeFileAtomically(passwdFile, c.passwdText()))
 }

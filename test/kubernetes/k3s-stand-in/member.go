@@ -22,8 +22,8 @@ type member struct {
 	parts *errgroup.Group
 }
 
-// runMember starts a node's parts, tells systemd that it is ready, and waits for their end.
-func runMember(ctx context.Context, c config, start func(*member, context.Context) error) error {
+// runNode starts a node's parts, tells systemd that it is ready, and waits for their end.
+func runNode(ctx context.Context, c config, start func(*member, context.Context) error) error {
 	parts, ctx := errgroup.WithContext(ctx)
 	parts.Go(func() error {
 		if err := start(&member{config: c, parts: parts}, ctx); err != nil {

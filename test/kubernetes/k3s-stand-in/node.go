@@ -29,12 +29,12 @@ const podNetwork = `{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type":
 func (m *member) startNode(ctx context.Context, endpoint string) error {
 	const kubeconfig, settings = agentDir + "/kubelet.kubeconfig", agentDir + "/etc/kubelet.conf.d"
 	err := errors.Join(
-		write(agentDir+"/client-ca.crt", m.ca.Cert),
-		write(agentDir+"/server-ca.crt", m.ca.Cert),
-		write(agentDir+"/etc/cni/net.d/10-pods.conflist", fmt.Sprintf(podNetwork, m.Address.As4()[3])),
-		write(settings+"/00-k3s-defaults.conf", kubeletConfig),
-		m.ca.issue(agentDir+"/serving-kubelet", user(m.Name), m.Address.String()),
-		m.ca.issueKubeconfig(kubeconfig, endpoint, agentDir+"/client-kubelet", user("system:node:"+m.Name, "system:nodes")),
+		writeFileAtomically(agentDir+"/client-ca.crt", m.ca.Cert),
+		writeFileAtomically(agentDir+"/server-ca.crt", m.ca.Cert),
+		writeFileAtomically(agentDir+"/etc/cni/net.d/10-pods.conflist", fmt.Sprintf(podNetwork, m.Address.As4()[3])),
+		writeFileAtomically(settings+"/00-k3s-defaults.conf", kubeletConfig),
+		m.ca.issue(agentDir+"/serving-kubelet", userSubject(m.Name), m.Address.String()),
+		m.ca.issueKubeconfig(kubeconfig, endpoint, agentDir+"/client-kubelet", userSubject("system:node:"+m.Name, "system:nodes")),
 	)
 	if err != nil {
 		return err
@@ -76,7 +76,7 @@ func (m *member) markNode(ctx context.Context, kubeconfig string) error {
 // startContainerd also imports the archives in agent/images. containerd ends with the stand-in, and its pods run on.
 func (m *member) startContainerd(ctx context.Context) error {
 	const file = agentDir + "/etc/containerd/config.toml"
-	if err := errors.Join(write(file, containerdConfig), write(agentDir+"/etc/crictl.yaml", crictlConfig)); err != nil {
+	if err := errors.Join(writeFileAtomically(file, containerdConfig), writeFileAtomically(agentDir+"/etc/crictl.yaml", crictlConfig)); err != nil {
 		return err
 	}
 	m.spawn(ctx, "containerd", "--config="+file, "--log-level=warn")
@@ -95,7 +95,7 @@ func (m *member) startContainerd(ctx context.Context) error {
 
 func (m *member) startProxy(ctx context.Context, endpoint string) error {
 	const kubeconfig = agentDir + "/kubeproxy.kubeconfig"
-	if err := m.ca.issueKubeconfig(kubeconfig, endpoint, agentDir+"/client-kube-proxy", user("system:kube-proxy")); err != nil {
+	if err := m.ca.issueKubeconfig(kubeconfig, endpoint, agentDir+"/client-kube-proxy", userSubject("system:kube-proxy")); err != nil {
 		return err
 	}
 	// With the zeros, it leaves the kernel's settings for conntrack alone.

@@ -21,7 +21,7 @@ const (
 // nodeIdentity is a Node's name, and the password that proves it.
 type nodeIdentity struct{ name, password string }
 
-func (n nodeIdentity) secret() string { return n.name + ".node-password.k3s" }
+func (n nodeIdentity) secretName() string { return n.name + ".node-password.k3s" }
 
 func (c config) identity() (nodeIdentity, error) {
 	password, err := readOrCreate(passwordFile, hash(rand.Text())[:32]+"\n")
@@ -46,7 +46,7 @@ const (
 // that refuses a new Secret holds up no join: the Secret is created later.
 func (a api) admitNode(ctx context.Context, node nodeIdentity) error {
 	var secret passwordSecret
-	err := a.call(ctx, http.MethodGet, secretsPath+"/"+node.secret(), "", &secret)
+	err := a.call(ctx, http.MethodGet, secretsPath+"/"+node.secretName(), "", &secret)
 	switch {
 	case errors.Is(err, errNotFound):
 		a.storePassword(ctx, node)
@@ -56,14 +56,14 @@ func (a api) admitNode(ctx context.Context, node nodeIdentity) error {
 		return fmt.Errorf("%s: %w", node.name, errWrongPassword)
 	}
 	go func() {
-		_ = retry(ctx, "Waiting to add an owner to "+node.secret(), func() error { return a.addOwner(ctx, node) })
+		_ = retry(ctx, "Waiting to add an owner to "+node.secretName(), func() error { return a.addOwner(ctx, node) })
 	}()
 	return nil
 }
 
 // storePassword creates the Secret, unless it exists. After a failure, it goes on trying in the background.
 func (a api) storePassword(ctx context.Context, node nodeIdentity) {
-	text := fmt.Sprintf(secretText, node.secret(), newPasswordHash(node.password))
+	text := fmt.Sprintf(secretText, node.secretName(), newPasswordHash(node.password))
 	create := func() error {
 		if err := a.call(ctx, http.MethodPost, secretsPath, text, nil); !errors.Is(err, errExists) {
 			return err
@@ -72,7 +72,7 @@ func (a api) storePassword(ctx context.Context, node nodeIdentity) {
 	}
 	if create() != nil {
 		log.Printf("Password verification deferred for node %s", node.name)
-		go func() { _ = retry(ctx, "Waiting to create "+node.secret(), create) }()
+		go func() { _ = retry(ctx, "Waiting to create "+node.secretName(), create) }()
 	}
 }
 
@@ -82,7 +82,7 @@ func (a api) addOwner(ctx context.Context, node nodeIdentity) error {
 	if err := a.call(ctx, http.MethodGet, "/api/v1/nodes/"+node.name, "", &owner); err != nil {
 		return err
 	}
-	path := secretsPath + "/" + node.secret()
+	path := secretsPath + "/" + node.secretName()
 	var secret passwordSecret
 	if err := a.call(ctx, http.MethodGet, path, "", &secret); err != nil {
 		return err

@@ -23,7 +23,7 @@ type keyPair struct{ Cert, Key string }
 
 // save writes NAME.crt and NAME.key.
 func (p keyPair) save(name string) error {
-	return errors.Join(write(name+".key", p.Key), write(name+".crt", p.Cert))
+	return errors.Join(writeFileAtomically(name+".key", p.Key), writeFileAtomically(name+".crt", p.Cert))
 }
 
 // authority is the cluster's only CA.
@@ -35,7 +35,7 @@ func newAuthority() (authority, error) {
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: "k3s-stand-in-ca"}, KeyUsage: x509.KeyUsageCertSign, IsCA: true, BasicConstraintsValid: true,
 	}
-	pair, err := certify(template, nil)
+	pair, err := newKeyPair(template, nil)
 	return authority{pair}, err
 }
 
@@ -45,8 +45,8 @@ func loadAuthority() (authority, error) {
 	return authority{keyPair{string(cert), string(key)}}, errors.Join(certErr, keyErr)
 }
 
-// certify makes a key and its certificate, for a year. Without an issuer, the certificate signs itself.
-func certify(template *x509.Certificate, issuer *tls.Certificate) (keyPair, error) {
+// newKeyPair makes a key and its certificate, for a year. Without an issuer, the certificate signs itself.
+func newKeyPair(template *x509.Certificate, issuer *tls.Certificate) (keyPair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return keyPair{}, err
@@ -81,7 +81,7 @@ func (a authority) issue(name string, subject pkix.Name, hosts ...string) error 
 		}
 	}
 
-	pair, err := certify(template, &issuer)
+	pair, err := newKeyPair(template, &issuer)
 	if err != nil {
 		return err
 	}
@@ -115,10 +115,10 @@ func (a authority) issueKubeconfig(file, endpoint, name string, subject pkix.Nam
 		return err
 	}
 	encode := base64.StdEncoding.EncodeToString
-	return write(file, fmt.Sprintf(kubeconfigText, endpoint, encode([]byte(a.Cert)), encode(cert), encode(key)))
+	return writeFileAtomically(file, fmt.Sprintf(kubeconfigText, endpoint, encode([]byte(a.Cert)), encode(cert), encode(key)))
 }
 
-// user returns the subject of a certificate for a user of Kubernetes.
-func user(name string, groups ...string) pkix.Name {
+// userSubject returns the subject of a certificate for a user of Kubernetes.
+func userSubject(name string, groups ...string) pkix.Name {
 	return pkix.Name{CommonName: name, Organization: groups}
 }

@@ -65,10 +65,10 @@ func (m *member) writeCredentials() error {
 	token := fmt.Sprintf("K10%s::server:%s\n", hash(m.ca.Cert), m.password)
 	return errors.Join(
 		m.ca.save(caName),
-		m.ca.issue(tlsDir+"/serving-kube-apiserver", user("kube-apiserver"), hosts...),
-		m.ca.issueKubeconfig(adminKubeconfig, localAPI, adminName, user("system:admin", "system:masters")),
-		write(serverDir+"/token", token),
-		write(serverDir+"/node-token", token),
+		m.ca.issue(tlsDir+"/serving-kube-apiserver", userSubject("kube-apiserver"), hosts...),
+		m.ca.issueKubeconfig(adminKubeconfig, localAPI, adminName, userSubject("system:admin", "system:masters")),
+		writeFileAtomically(serverDir+"/token", token),
+		writeFileAtomically(serverDir+"/node-token", token),
 		m.writeAgentToken(),
 	)
 }
@@ -79,7 +79,7 @@ func (m *member) writeAgentToken() error {
 	if m.agentPassword == m.password {
 		return errors.Join(os.RemoveAll(file), os.Symlink(serverDir+"/token", file))
 	}
-	return write(file, fmt.Sprintf("K10%s::node:%s\n", hash(m.ca.Cert), m.agentPassword))
+	return writeFileAtomically(file, fmt.Sprintf("K10%s::node:%s\n", hash(m.ca.Cert), m.agentPassword))
 }
 
 func (m *member) startControlPlane(ctx context.Context) (api, error) {
