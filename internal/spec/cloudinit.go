@@ -15,13 +15,13 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// isCloudInitFile reports whether a inlineCloudInit value is a file name. A multi-line string is a file's
+// isCloudInitFile reports whether a cloudInit value is a file name. A multi-line string is a file's
 // content instead.
 func isCloudInitFile(n *yaml.Node) bool {
 	return isText(n) && n.Value != "" && !strings.Contains(n.Value, "\n")
 }
 
-// userData is a guest's inlineCloudInit, merged over that of defaults.
+// userData is a guest's cloudInit, merged over that of defaults.
 type userData struct {
 	config *cloudinit.Config
 	node   *yaml.Node // the last value that was merged
@@ -29,7 +29,7 @@ type userData struct {
 	login  string // set only in the keys of guestReader.fitted
 }
 
-// readCloudInit reads a guest's inlineCloudInit key, and merges it over the one in defaults.
+// readCloudInit reads a guest's cloudInit key, and merges it over the one in defaults.
 func readCloudInit(m *mapping, e *guestEntry) {
 	n := m.value("cloudInit")
 	at := m.pathOf("cloudInit")
@@ -122,7 +122,7 @@ func lineOf(f cloudinit.Fault) string {
 	return fmt.Sprintf("line %d: %s: %s%s", f.Node.Line, f.Path, f.Message, didYouMean(f.Path, f.Known))
 }
 
-// inlineCloudInit replaces a inlineCloudInit file name with the file's content.
+// inlineCloudInit replaces a cloudInit file name with the file's content.
 func (in *inliner) inlineCloudInit(n *yaml.Node, path string) {
 	_, v := child(n, "cloudInit")
 	if v == nil || !isCloudInitFile(v) || in.done[v] {

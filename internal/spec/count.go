@@ -46,7 +46,7 @@ func (s *Spec) PoolOf(guest string) string {
 }
 
 // EntriesWithout returns the entries that can replace a guest's pool, so that only that guest leaves the Spec. It returns nil
-// if a lower count does that. The value of inlineCloudInit is left out, because it may hold secrets.
+// if a lower count does that. The value of cloudInit is left out, because it may hold secrets.
 func (s *Spec) EntriesWithout(guest string) ([]byte, error) {
 	pool := s.Pool(s.PoolOf(guest))
 	if len(pool) == 0 || pool[len(pool)-1] == guest {

@@ -31,7 +31,7 @@ type Guest struct {
 	KeyFiles []string // readSSHKeys files that are not inlined yet: see InlineFiles
 
 	CloudInit     string // YAML to add to the user-data, with defaults merged in
-	CloudInitFile string // a inlineCloudInit file that is not inlined yet: see InlineFiles
+	CloudInitFile string // a cloudInit file that is not inlined yet: see InlineFiles
 	// CloudInitDigest stands for CloudInit in the guest's record.
 	CloudInitDigest string `json:"-"`
 	// Packages is the part of CloudInit that a running guest can get.

@@ -54,7 +54,7 @@ func (e guestEntry) nodeAt(keys ...string) *yaml.Node {
 type guestReader struct {
 	*reader
 	*draft
-	fitted map[userData]*Guest // the first guest with each inlineCloudInit and login user
+	fitted map[userData]*Guest // the first guest with each cloudInit and login user
 }
 
 // ownOnly lists the keys that are not allowed in defaults.

@@ -14,7 +14,7 @@ import (
 )
 
 // InlineFiles replaces the file names in a Spec's text with the files' contents, without changing
-// any line number. It covers inlineCloudInit, k3s.manifests, and readSSHKeys entries that are
+// any line number. It covers cloudInit, k3s.manifests, and sshKeys entries that are
 // paths. read receives each path as written, and must resolve ~ and relative paths. list returns
 // the files in a folder, and must fail for a file.
 //

@@ -42,7 +42,7 @@ func warnOfPlaceholder(r *reader, value *yaml.Node, at string) {
 	}
 }
 
-// warnOfOverwritten warns of the files in a node's inlineCloudInit that a key of k3s writes too.
+// warnOfOverwritten warns of the files in a node's cloudInit that a key of k3s writes too.
 func (c *guestChecker) warnOfOverwritten(e guestEntry) {
 	data := e.cloudInit
 	if data.config == nil || e.guest.K3s == nil || c.spec.K3s == nil {

@@ -62,7 +62,7 @@ func whyMountClashes(disk DataDisk, others []DataDisk) string {
 	return ""
 }
 
-// whyCloudInitClashes returns why a disk's folder does not go with the guest's inlineCloudInit, or "".
+// whyCloudInitClashes returns why a disk's folder does not go with the guest's cloudInit, or "".
 func whyCloudInitClashes(disk DataDisk, userData *cloudinit.Config) string {
 	if userData == nil {
 		return ""

@@ -47,7 +47,7 @@ func (s *Spec) Resolved(written []byte, assigned map[string]Assigned) ([]byte, e
 }
 
 func (s *Spec) resolvedGuest(name string, entry *yaml.Node, a Assigned) *yaml.Node {
-	// A copy of inlineCloudInit would be merged with that of the pool, and so get another digest.
+	// A copy of cloudInit would be merged with that of the pool, and so get another digest.
 	entry = withoutKeys(s.choices[name].withPlace(entry), "cloudInit")
 	if a.VMID != 0 && s.Guests[name].VMID == 0 {
 		putText(entry, "vmid", strconv.Itoa(int(a.VMID)))

@@ -9,7 +9,7 @@ import (
 )
 
 // warnOfSecrets warns of the secrets in the settings of k3s that are not refused. They cannot
-// become errors, because releases have accepted them. Manifests and inlineCloudInit may hold secrets.
+// become errors, because releases have accepted them. Manifests and cloudInit may hold secrets.
 func (c *clusterChecker) warnOfSecrets() {
 	if _, k := child(c.spec.root, "k3s"); k != nil && k.Kind == yaml.MappingNode {
 		for _, e := range entries(k) {

@@ -16,7 +16,7 @@ import (
 // keyFile matches what begins like a path, and the name of a public key's file.
 var keyFile = regexp.MustCompile(`^(~|\$HOME\b|\$\{HOME\}|\.{0,2}[/\\]|[A-Za-z]:[/\\]|\S+\.pub$)`)
 
-// isKeyFile reports whether an readSSHKeys entry is a path rather than a key.
+// isKeyFile reports whether an sshKeys entry is a path rather than a key.
 func isKeyFile(s string) bool { return keyFile.MatchString(s) }
 
 // PublicKeys validates and returns public keys, one per line, and skips empty lines and comments.
