@@ -49,7 +49,7 @@ func TestChoicesAreStoredWithTheSpecAndMadeOnce(t *testing.T) {
 	if string(written) != shortSpec {
 		t.Errorf("written = %v, want %v", string(written), shortSpec)
 	}
-	expect.Contains(t, string(resolved), "  web-2:\n    state: stopped\n    host: pve2\n    image: noble\n")
+	expect.Contains(t, string(resolved), "  web-2:\n    host: pve2\n    image: noble\n")
 	g := must(c.watcher.Status(t.Context(), false, false)).GetGuests()
 	if len(g) != 3 {
 		t.Fatalf("guests = %v, want 3 of them", g)

@@ -156,8 +156,6 @@ func (r *recovery) checkOptions(ctx context.Context) (err error) {
 	}
 	r.rootKey = cmp.Or(r.rootKey, filepath.Join(filepath.Dir(r.config), trust.RootKeyFile))
 	r.fleetKey = cmp.Or(r.fleetKey, filepath.Join(filepath.Dir(r.rootKey), trust.FleetKeyFile))
-	hostname, _ := os.Hostname() // the name is also unique without it
-	r.admin = cmp.Or(r.admin, newAdminName(hostname))
 
 	for _, name := range []string{r.controller, r.admin} {
 		if name != "" && (!spec.IsName(name) || name == "ca" || name == "root-ca") {
@@ -258,7 +256,9 @@ func (r *recovery) writeContext(controllers []string) (fleet setup.Existing, nam
 	if !genuine {
 		fleet.Roots = fleet.Root.Cert()
 	}
-	if name, err = fleet.Context(r.env.Client, r.admin, controllers); err != nil {
+	hostname, _ := os.Hostname() // the name is also unique without it
+	subject := cmp.Or(r.admin, newAdminName(hostname))
+	if name, err = fleet.Context(r.env.Client, cmp.Or(r.admin, "admin"), subject, controllers); err != nil {
 		return fleet, "", err
 	}
 

@@ -27,13 +27,13 @@ type Existing struct {
 }
 
 // Context makes hlctl's configuration name the controllers, and returns the name of the context. It keeps the chosen
-// context and its certificate if they belong to the fleet and work. admin is the name in a new certificate.
-func (e Existing) Context(cl *client.Client, admin string, controllers []string) (string, error) {
+// context and its certificate if they belong to the fleet and work. A new certificate has the name subject, and its files the name admin.
+func (e Existing) Context(cl *client.Client, admin, subject string, controllers []string) (string, error) {
 	f := &fleetSetup{fleet: e.Root.Fleet(), config: e.Config, dir: filepath.Dir(e.Config), admin: admin}
 	for _, name := range []string{cl.Context, f.fleet} {
 		c, err := (&client.Client{Config: e.Config, Context: name}).LoadContext()
 		if err == nil && e.isTrustedBy(c) {
-			return c.Name(), errors.Join(e.repairContext(c, admin), client.SetControllers(c, controllers))
+			return c.Name(), errors.Join(e.repairContext(c, subject), client.SetControllers(c, controllers))
 		}
 	}
 
@@ -46,7 +46,7 @@ func (e Existing) Context(cl *client.Client, admin string, controllers []string)
 		return "", err
 	}
 
-	if err := e.repairContext(client.Context{CA: f.path("ca.pem"), Cert: f.path(admin + ".pem"), Key: f.path(admin + ".key")}, admin); err != nil {
+	if err := e.repairContext(client.Context{CA: f.path("ca.pem"), Cert: f.path(admin + ".pem"), Key: f.path(admin + ".key")}, subject); err != nil {
 		return "", err
 	}
 	return f.fleet, f.addContext(controllers)
