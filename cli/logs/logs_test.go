@@ -80,7 +80,7 @@ func TestJournalctlArguments(t *testing.T) {
 	}
 	clitest.Fails(t, r.Run("guests", "logs", "k3s-1", "--since", "soon"), "--since soon is not a time; write 2h")
 	clitest.Fails(t, r.Run("guests", "logs", "k3s-1", "-n", "-5"), "--lines -5: must be 0 or greater")
-	clitest.Fails(t, r.Run("guests", "logs", "k3s-1", "-n", "5", "--since", "2h"), "lines since")
+	clitest.Fails(t, r.Run("guests", "logs", "k3s-1", "-n", "5", "--since", "2h"), "--lines and --since")
 }
 
 func TestUnreadableGuestHidesNoOther(t *testing.T) {
