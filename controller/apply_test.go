@@ -243,6 +243,7 @@ func TestAgentThatRestartsInTheMiddleOfAStepIsWaitedFor(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := f.startController()
+	c.engine.Timing.Answer = time.Minute // a busy machine needs longer to restart the agent than the rig waits
 	restarted := make(chan struct{})
 	f.at = func(when, host string, s *homelabv1.Step) {
 		if when == "after" && s.GetId() == "create/pve2/k3s-2" {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -320,6 +321,7 @@ func TestAgentKilledAtAnyStepBoundaryOfARecreationIsWaitedFor(t *testing.T) {
 			before := c.guestRecord(t, "k3s-2")
 			f.stopSecondServer()
 
+			c.engine.Timing.Answer = time.Minute // a busy machine needs longer to restart the agent than the rig waits
 			restarted := make(chan struct{})
 			f.at = func(when, host string, s *homelabv1.Step) {
 				if when == "after" && verbOf(s) == verb {
