@@ -122,7 +122,7 @@ func k3sWant(sp *spec.Spec, guests map[string]records.Guest, guest string, clust
 	want.AppliedLabels = guests[guest].OwnLabels()
 
 	for _, name := range slices.Sorted(maps.Keys(guests)) {
-		if rec := guests[name]; rec.Lifecycle().Membership == records.Member && rec.Role == spec.RoleServer && sp.K3s.Existing == nil {
+		if rec := guests[name]; rec.Lifecycle().InCluster() && rec.Role == spec.RoleServer && sp.K3s.Existing == nil {
 			want.Servers = append(want.Servers, rec.Addresses...)
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -18,7 +17,7 @@ const passwordTimeout = 30 * time.Second
 // none, and one that was created elsewhere may have no server of ours.
 func (j *joiner) deleteOldNodePassword(ctx context.Context, join *agentv1.RunRequest) error {
 	s := join.GetStep()
-	if j.guests.get(s.GetGuest()).Lifecycle().Membership == records.Member || j.run.createsCluster() || len(j.servers.healthyExcept(s.GetGuest())) == 0 {
+	if j.guests.get(s.GetGuest()).Lifecycle().InCluster() || j.run.createsCluster() || len(j.servers.healthyExcept(s.GetGuest())) == 0 {
 		return nil
 	}
 	password, err := j.nodePassword(ctx, join)

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -90,7 +89,7 @@ func installsK3s(r *run, s *homelabv1.Step, has func(homelabv1.Action) bool) boo
 	if s.GetAction() != homelabv1.Action_ACTION_JOIN || g == nil {
 		return isJoinStep(s) || s.GetAction() == homelabv1.Action_ACTION_CHECK
 	}
-	isNew := r.state.Guests[g.Name].Lifecycle().Membership != records.Member && r.cluster.Node(g.NodeName()) == nil
+	isNew := !r.state.Guests[g.Name].Lifecycle().InCluster() && r.cluster.Node(g.NodeName()) == nil
 	return isNew || slices.ContainsFunc([]homelabv1.Action{homelabv1.Action_ACTION_CREATE, homelabv1.Action_ACTION_CLEAN, homelabv1.Action_ACTION_LEAVE}, has)
 }
 

@@ -77,7 +77,7 @@ func (rs *Results) noteProgress(s *homelabv1.Step, l *agentv1.Learned, old recor
 // noteJoinedNode lets other guests join through a guest that has joined. old is its record before that.
 func (rs *Results) noteJoinedNode(ctx context.Context, guest string, l *agentv1.Learned, old records.Guest) (err error) {
 	// A node that only restarted may report the CA from before a rotation.
-	restarted := old.Lifecycle().Membership == records.Member && !rs.progress.created.get(guest) && rs.cluster.get().GetCaHash() != ""
+	restarted := old.Lifecycle().InCluster() && !rs.progress.created.get(guest) && rs.cluster.get().GetCaHash() != ""
 	if !restarted {
 		err = rs.cluster.recordCA(ctx, l.GetCaHash())
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
@@ -28,7 +27,7 @@ type tokens struct {
 
 // optionalFor reports whether a guest can start k3s without a token, because it is a node that still has its data.
 func (t *tokens) optionalFor(guest string) bool {
-	return t.guests.get(guest).Lifecycle().Membership == records.Member && !t.progress.created.get(guest) && !t.run.Recreates(guest)
+	return t.guests.get(guest).Lifecycle().InCluster() && !t.progress.created.get(guest) && !t.run.Recreates(guest)
 }
 
 // readFor reads the token for a joining guest. The result is unknown while no server answers.

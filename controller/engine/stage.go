@@ -291,7 +291,7 @@ func (sr *stageRun) isAPIUnreachable(w fleet.State) bool {
 		g := sp.Guests[name]
 		rec := w.Guests[name]
 		host := w.Hosts[rec.Host]
-		joinedServer := g.IsServer() && g.IsK3sNode() && rec.Lifecycle().Membership == records.Member
+		joinedServer := g.IsServer() && g.IsK3sNode() && rec.Lifecycle().InCluster()
 		runs := func(vm *homelabv1.VirtualMachine) bool {
 			return vm.GetUuid() == rec.UUID && vm.GetPower() == homelabv1.Power_POWER_RUNNING
 		}

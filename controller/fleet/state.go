@@ -237,7 +237,7 @@ func (f *Fleet) probeRequests(sp *spec.Spec, mem Stored, op *assess.Operation, g
 		}
 
 		hasVIP := sp.K3s != nil && sp.K3s.VIP.IsValid()
-		if look.GetCluster() && rec.Lifecycle().Membership == records.Member && hasVIP && !mem.Cluster.GetStale() {
+		if look.GetCluster() && rec.Lifecycle().InCluster() && hasVIP && !mem.Cluster.GetStale() {
 			look.Vip = sp.K3s.VIP.String()
 			look.FindKubeVips = op.Recreates() || records.IsVIPPending(sp, mem.Guests)
 			look.CaHash = mem.Cluster.GetCaHash()

@@ -106,7 +106,7 @@ func joinPurpose(st *assess.State, g *assess.Guest) string {
 	switch {
 	case !st.ClusterExists:
 		return "to create the cluster"
-	case g.Record.Removed:
+	case g.Record.Lifecycle().Membership == records.RemovedMember:
 		return "to join it again"
 	}
 	return "to repair it"
@@ -311,5 +311,5 @@ func possibleVoters(st *assess.State) []*assess.Guest {
 }
 
 func mayBeServer(g *assess.Guest) bool {
-	return (!g.Responds() && !g.Record.Joined) || fact.IsYes(g.Look.GetK3S().GetServerData())
+	return (!g.Responds() && !g.Record.Lifecycle().InCluster()) || fact.IsYes(g.Look.GetK3S().GetServerData())
 }

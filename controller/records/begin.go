@@ -46,7 +46,7 @@ func (r *Run) prepare(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, er
 	}
 
 	stated := r.sp.Guests[guest]
-	joinsAsNew := recorded && rec.Lifecycle().Membership != Member && stated != nil && stated.IsK3sNode()
+	joinsAsNew := recorded && !rec.Lifecycle().InCluster() && stated != nil && stated.IsK3sNode()
 	switch a := s.GetAction(); {
 	case a == homelabv1.Action_ACTION_CREATE:
 		return append(writes, Write{Guest: guest, Change: r.recordCreation(s, b)}), nil

@@ -37,7 +37,7 @@ func (r *Run) verifiesAfterReboot(s *homelabv1.Step, known Lookup) bool {
 		return false
 	}
 	rec, _ := known(g.Name)
-	atWork := !rec.ReadyAt.IsZero() && (rec.Lifecycle().Membership == Member || !g.IsK3sNode())
+	atWork := !rec.ReadyAt.IsZero() && (rec.Lifecycle().InCluster() || !g.IsK3sNode())
 	return atWork && len(g.Verify) > 0
 }
 

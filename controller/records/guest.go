@@ -184,14 +184,14 @@ func (r Guest) AsCreated(g *spec.Guest) *spec.Guest {
 		c.NICs[i].Address = change.AddressBefore(r.Inside, r.Addresses, i, g.NICs[i].Address)
 	}
 
-	stillMember := r.Lifecycle().Membership == Member && r.Role != "" // removing the key k3s does not remove the node from the cluster
+	stillMember := r.Lifecycle().InCluster() && r.Role != "" // removing the key k3s does not remove the node from the cluster
 	if r.Generation > 0 && (g.K3s != nil || stillMember) {
 		m := spec.Member{}
 		if g.K3s != nil {
 			m = *g.K3s
 		}
 		m.Name = cmp.Or(r.NodeName, m.Name)
-		if r.Lifecycle().Membership == Member {
+		if r.Lifecycle().InCluster() {
 			m.Role = cmp.Or(r.Role, m.Role)
 		}
 		c.K3s = &m
@@ -240,7 +240,7 @@ func (r *Guest) Mounted(changes []*homelabv1.Change) {
 }
 
 // Fresh reports whether the record proves that the system disk has not finished its first boot.
-func (r Guest) Fresh() bool { return r.Made && r.MachineID == "" && r.Lifecycle().Membership != Member }
+func (r Guest) Fresh() bool { return r.Made && r.MachineID == "" && !r.Lifecycle().InCluster() }
 
 // Renamed returns the record under another name.
 func (r Guest) Renamed(name string) Guest {

@@ -153,7 +153,7 @@ func (r *Run) recordStepResult(s *homelabv1.Step, old Guest, res Result) Write {
 		if s.GetAction() == homelabv1.Action_ACTION_ADOPT && !action.VariantOf(s).Renames() {
 			*rec = r.Adopted(s, old)
 		}
-		if action.Of(s.GetAction()).Joins && rec.Lifecycle().Membership != Member && g != nil {
+		if action.Of(s.GetAction()).Joins && !rec.Lifecycle().InCluster() && g != nil {
 			rec.firstJoin(r.sp, g, res.Withheld)
 		}
 		rec.recordLearned(s.GetAction(), res.Learned, g != nil && g.IsK3sNode(), res.Now)
@@ -201,7 +201,7 @@ func (r *Run) recordVMChange(rec *Guest, s *homelabv1.Step, started bool) {
 	case homelabv1.Action_ACTION_LEAVE:
 		rec.Removed = r.purpose.Removes
 	case homelabv1.Action_ACTION_CLEAN:
-		rec.Joined = rec.Joined && r.StepOf(guest, homelabv1.Action_ACTION_JOIN) == nil // it joins as a new node
+		rec.Joined = rec.Lifecycle().InCluster() && r.StepOf(guest, homelabv1.Action_ACTION_JOIN) == nil // it joins as a new node
 	default:
 	}
 }

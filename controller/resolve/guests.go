@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -175,7 +176,8 @@ func (r *resolver) askAboutUnseenVMs() {
 func (r *resolver) earlierOf(g *guest, name string) earlier {
 	e := earlier{name: name, guest: r.Last.Guests[name]}
 	if rec, ok := r.Records[name]; ok {
-		e.record = record{rec.Host, rec.UUID, rec.Image, rec.User, rec.Inside[change.SSHKeys], rec.Applied, rec.Recreating, rec.Deleted, rec.Generation == 0}
+		deleted := rec.Lifecycle().VM == records.VMDeleted
+		e.record = record{rec.Host, rec.UUID, rec.Image, rec.User, rec.Inside[change.SSHKeys], rec.Applied, rec.Recreating, deleted, rec.Generation == 0}
 	}
 
 	here := func(places []inventory.Place) (found inventory.Place) {
@@ -296,7 +298,7 @@ func (r *resolver) askAboutRemovedServers() {
 
 	var left []string
 	for name, rec := range r.Records {
-		isServer := rec.Role == spec.RoleServer && rec.Joined && len(r.fleet.Ours[name]) > 0
+		isServer := rec.Role == spec.RoleServer && rec.Lifecycle().InCluster() && len(r.fleet.Ours[name]) > 0
 		if isServer && r.inNoSpec(name) {
 			left = append(left, name)
 		}

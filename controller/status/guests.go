@@ -109,7 +109,8 @@ func guestStatus(g *assess.Guest, rec records.Guest) *controllerv1.GuestStatus {
 		Name: g.Name, Host: g.Want.Host, Vmid: rec.VMID, Uuid: rec.UUID, Generation: g.Record.Generation,
 		Role: assess.ProtoRole(g.Want), Addresses: g.VM.GetAddresses(), Policy: string(g.Policy()), Adopted: g.Adopted(),
 		Hardware: g.VM.GetHardware(), User: cmp.Or(rec.User, g.Want.User), HostKeys: rec.HostKeys,
-		StoppedOnPurpose: rec.RestsOnPurpose(), Deleted: rec.Lifecycle().VM == records.VMDeleted, Removed: rec.Removed, Recreating: rec.Recreating,
+		StoppedOnPurpose: rec.RestsOnPurpose(), Deleted: rec.Lifecycle().VM == records.VMDeleted,
+		Removed: rec.Lifecycle().Membership == records.RemovedMember, Recreating: rec.Recreating,
 		Conflict: g.Situation == assess.Foreign || g.Situation == assess.Elsewhere || g.Situation == assess.Twice,
 	}
 

@@ -36,7 +36,7 @@ func (t ClusterTable) Delete(ctx context.Context, lock *Lock, id SpecID, guests 
 		return err
 	}
 	for _, name := range guests {
-		if !known[name].Joined {
+		if !known[name].Lifecycle().InCluster() {
 			continue
 		}
 		if _, err := GuestTable(t).Change(ctx, lock, name, records.MarkClusterAbandoned); err != nil {

@@ -29,7 +29,7 @@ func findUsedAddresses(st *State) {
 }
 
 func usedAddresses(st *State, g *Guest) (u UsedAddresses) {
-	if !g.Record.Joined || g.Situation != Booted || !g.Want.IsK3sNode() || st.Spec.K3s == nil {
+	if !g.Record.Lifecycle().InCluster() || g.Situation != Booted || !g.Want.IsK3sNode() || st.Spec.K3s == nil {
 		return u
 	}
 	own, server := k3s.Uses(g.Look.GetK3S().GetConfigYaml())

@@ -38,7 +38,7 @@ func (st *State) Deletions() []*Guest {
 	var others, servers []*Guest
 	for _, name := range slices.Compact(names) {
 		switch g := st.Guest(name); {
-		case st.hasVanished(g) && !g.Record.Joined && len(st.Work.Intents[name]) == 0: // only its placeholder VM or its retained disk remains
+		case st.hasVanished(g) && !g.Record.Lifecycle().InCluster() && len(st.Work.Intents[name]) == 0: // only its placeholder VM or its retained disk remains
 		case g.Want.IsServer():
 			servers = append(servers, g)
 		default:
@@ -73,7 +73,7 @@ func (st *State) ObsoleteRecords() (guests []*Guest) {
 		if gone := g.Situation == Absent || lostForGood; !gone || len(st.Fleet.Unseen) > 0 || len(st.KeptOf(name)) > 0 {
 			continue
 		}
-		if l, reason := st.Leaving(g); !l.Any() && (!reason.Blocks() || !g.Record.Joined) {
+		if l, reason := st.Leaving(g); !l.Any() && (!reason.Blocks() || !g.Record.Lifecycle().InCluster()) {
 			guests = append(guests, g)
 		}
 	}

@@ -113,7 +113,7 @@ func (dr Drift) Inside() []*homelabv1.Change {
 
 	return slices.DeleteFunc(all, func(c *homelabv1.Change) bool {
 		// A guest gets its role and labels when it joins.
-		joins := !dr.g.Record.Joined && setting.Parse(c).Is(setting.K3sRole, setting.K3sLabels)
+		joins := !dr.g.Record.Lifecycle().InCluster() && setting.Parse(c).Is(setting.K3sRole, setting.K3sLabels)
 		ownInGuest := setting.Parse(c).IsInGuest() && want.Own[c.GetSetting()]
 		return joins || (dr.g.Adopted() && !ownInGuest)
 	})

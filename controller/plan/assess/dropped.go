@@ -81,7 +81,7 @@ func (st *State) DroppedHosts() map[string]string {
 		r := st.Desired.Guests[name]
 		switch h := st.Fleet.Hosts[r.Host]; {
 		case r.VMID == 0 || r.Lifecycle().VM == records.VMDeleted || st.DroppedHalfBuilt(name):
-		case st.Desired.Removed[r.Host] && r.Joined, !st.Desired.Removed[r.Host] && h != nil && !st.Fleet.Shows(h):
+		case st.Desired.Removed[r.Host] && r.Lifecycle().InCluster(), !st.Desired.Removed[r.Host] && h != nil && !st.Fleet.Shows(h):
 			hosts[name] = r.Host
 		}
 	}
@@ -185,7 +185,7 @@ func (st *State) LeftBehind(g *Guest) (kept []KeptDisk, placeholders []inventory
 // DroppedWithNode returns the dropped guest that still has a VM which has joined as that Node, or "".
 func (st *State) DroppedWithNode(node string) string {
 	for _, name := range st.left {
-		if r := st.Desired.Guests[name]; r.NodeName == node && r.Joined && len(st.Fleet.Ours[name]) > 0 && !st.Desired.OfOthers[name] {
+		if r := st.Desired.Guests[name]; r.NodeName == node && r.Lifecycle().InCluster() && len(st.Fleet.Ours[name]) > 0 && !st.Desired.OfOthers[name] {
 			return name
 		}
 	}

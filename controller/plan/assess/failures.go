@@ -47,7 +47,7 @@ func countFailures(st *State) (f Failures) {
 
 func unhealthyNodes(st *State) []*Guest {
 	return slices.DeleteFunc(slices.Clone(st.Guests), func(g *Guest) bool {
-		counts := g.Want.IsK3sNode() && g.Record.Joined && g.HostInService()
+		counts := g.Want.IsK3sNode() && g.Record.Lifecycle().InCluster() && g.HostInService()
 		return !counts || g.Condition.Health == Healthy
 	})
 }

@@ -153,7 +153,7 @@ func (f *finder) reportEtcdMembers() {
 
 func (f *finder) guestOf(e *homelabv1.EtcdMember) *Guest {
 	for _, g := range f.Guests {
-		roleUnproven := g.Want.IsAgent() && g.VM != nil && !g.Record.Made && !g.Record.Joined // its record was lost
+		roleUnproven := g.Want.IsAgent() && g.VM != nil && !g.Record.Made && !g.Record.Lifecycle().InCluster() // its record was lost
 		if (g.Want.IsServer() || roleUnproven) && f.withLastNodeName(g, g.Member()).Owns(e) {
 			return g
 		}

@@ -125,7 +125,7 @@ func (g *Guest) setIdentity() {
 		g.UUID = g.VM.GetUuid()
 		g.Generation = g.Owner.Generation
 		return
-	case r.MachineID != "" || r.Joined:
+	case r.MachineID != "" || r.Lifecycle().InCluster():
 		g.Generation = r.Generation + 1
 	default:
 		g.Generation = max(r.Generation, 1)
@@ -136,7 +136,7 @@ func (g *Guest) setIdentity() {
 }
 
 // HasJoined reports whether the guest's present VM has joined the cluster. The record of a deleted VM still says so.
-func (g *Guest) HasJoined() bool { return g.VM != nil && g.Record.Joined }
+func (g *Guest) HasJoined() bool { return g.VM != nil && g.Record.Lifecycle().InCluster() }
 
 // Adopted reports whether somebody else created the VM.
 func (g *Guest) Adopted() bool { return g.VM != nil && g.Owner.Ours && g.Owner.Generation == 0 }
@@ -170,7 +170,7 @@ func (g *Guest) NeverBooted() bool {
 
 // NeverJoined reports whether the record proves that the guest was never in the cluster.
 func (g *Guest) NeverJoined() bool {
-	return g.FullyRecorded() && !g.Record.Joined && g.Record.ReadyAt.IsZero()
+	return g.FullyRecorded() && !g.Record.Lifecycle().InCluster() && g.Record.ReadyAt.IsZero()
 }
 
 // AwaitsSetup reports whether the VM is known not to be at work yet. A lost or recovered record does not prove that.
@@ -178,7 +178,7 @@ func (g *Guest) AwaitsSetup() bool {
 	if !g.Want.IsK3sNode() {
 		return g.NeverJoined()
 	}
-	return !g.Record.Joined && (g.FullyRecorded() || g.Record.Recreating || !mayHaveK3s(g))
+	return !g.Record.Lifecycle().InCluster() && (g.FullyRecorded() || g.Record.Recreating || !mayHaveK3s(g))
 }
 
 // WasHealthy reports whether this VM has ever been healthy.
@@ -186,7 +186,7 @@ func (g *Guest) WasHealthy() bool {
 	if g.VM == nil || g.Record.UUID != g.VM.GetUuid() || g.Record.Generation != g.Owner.Generation {
 		return false
 	}
-	worked := g.Record.Joined || g.Record.MachineID != ""
+	worked := g.Record.Lifecycle().InCluster() || g.Record.MachineID != ""
 	return !g.Record.ReadyAt.IsZero() || (worked && g.FullyRecorded())
 }
 

@@ -129,7 +129,7 @@ func (dr Drift) Critical(member *spec.Member) (differ []k3s.Setting, known bool)
 	differ = dr.st.SharedDiffer(text, member, s.ForeignK3s())
 	differ = slices.DeleteFunc(differ, func(d k3s.Setting) bool { return !complete && d.From == "" })
 
-	mayHaveJoined := s.Record.Joined || !s.FullyRecorded()
+	mayHaveJoined := s.Record.Lifecycle().InCluster() || !s.FullyRecorded()
 	return differ, text != "" && dr.st.k3sSettings.Of(text) != nil && s.HoldsCluster() && mayHaveJoined
 }
 

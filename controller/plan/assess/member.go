@@ -79,7 +79,7 @@ func clusterExists(st *State) bool {
 		return true
 	}
 	state, _ := st.Membership(g)
-	return state == cluster.Healthy || g.Record.Joined
+	return state == cluster.Healthy || g.Record.Lifecycle().InCluster()
 }
 
 // Member returns the facts about the guest that package cluster needs.
@@ -87,7 +87,7 @@ func (g *Guest) Member() cluster.Guest { return g.clusterGuestAt(g.Addresses()) 
 
 func (g *Guest) clusterGuestAt(addresses []string) cluster.Guest {
 	return cluster.Guest{
-		Node: g.Want.NodeName(), Server: g.Want.IsServer(), Addresses: addresses, HoldsK3s: mayHaveK3s(g), Joining: g.FullyRecorded() && !g.Record.Joined,
+		Node: g.Want.NodeName(), Server: g.Want.IsServer(), Addresses: addresses, HoldsK3s: mayHaveK3s(g), Joining: g.FullyRecorded() && !g.Record.Lifecycle().InCluster(),
 		MachineID: g.Look.GetMachineId(), Down: fact.IsNo(g.K3sActive()),
 	}
 }
@@ -221,14 +221,14 @@ func (st *State) LeftWithData(g *Guest) bool {
 	if !stoppedServer || !st.ClusterExists || g.Record.ReadyAt.IsZero() {
 		return false
 	}
-	if g.FullyRecorded() && g.Record.NodeName != "" && g.Record.Role == "" && !g.Record.Joined {
+	if g.FullyRecorded() && g.Record.NodeName != "" && g.Record.Role == "" && !g.Record.Lifecycle().InCluster() {
 		return false // it was created outside the cluster, and never joined
 	}
 	if c := st.Cluster; fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Split == "" && c.Voters > 0 {
 		node, member := c.Held(g.Member())
 		return node == nil && member == nil
 	}
-	return !g.Record.Joined && g.Record.Recreating && g.FullyRecorded() // without the cluster, only our own removal is known
+	return !g.Record.Lifecycle().InCluster() && g.Record.Recreating && g.FullyRecorded() // without the cluster, only our own removal is known
 }
 
 // JoinsExisting reports whether the Spec's cluster was created elsewhere (k3s.existing).

@@ -21,7 +21,7 @@ func serverInRecreation(st *State) *Guest {
 	if !KeepsAgents(r) || r.GetStale() || g == nil {
 		return nil
 	}
-	if works := g.Record.Joined && !g.Record.Recreating; works {
+	if works := g.Record.Lifecycle().InCluster() && !g.Record.Recreating; works {
 		return nil
 	}
 	return g

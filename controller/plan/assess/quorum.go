@@ -38,7 +38,7 @@ func (g *Guest) HoldsCluster() bool {
 		return false
 	}
 	mayHaveJoined := g.VM != nil && !g.Record.Made && !g.Want.Standby() // its record is incomplete
-	return g.Record.Joined || fact.IsYes(g.Look.GetK3S().GetServerData()) || mayHaveJoined
+	return g.Record.Lifecycle().InCluster() || fact.IsYes(g.Look.GetK3S().GetServerData()) || mayHaveJoined
 }
 
 func votersOf(st *State) (voters []*Guest) {
@@ -48,7 +48,7 @@ func votersOf(st *State) (voters []*Guest) {
 		}
 	}
 	for _, name := range st.left {
-		if r := st.Desired.Guests[name]; r.Joined && r.Role == spec.RoleServer && !st.Desired.OfOthers[name] {
+		if r := st.Desired.Guests[name]; r.Lifecycle().InCluster() && r.Role == spec.RoleServer && !st.Desired.OfOthers[name] {
 			voters = append(voters, droppedGuest(st, name))
 		}
 	}
@@ -149,7 +149,7 @@ func (q *Quorum) checkApart() blocker.Reason {
 	var moved, back []string
 	var t cluster.Tally
 	for _, s := range q.st.Servers {
-		if !s.Record.Joined {
+		if !s.Record.Lifecycle().InCluster() {
 			continue
 		}
 		t.Voters++

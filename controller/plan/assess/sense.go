@@ -166,7 +166,7 @@ func unexpectedAddress(g *Guest) string {
 // is full, nothing counts: Nodes cannot report, and k3s ends whenever it cannot renew a lease. Nor does it while there are
 // several clusters, or for a stray: no restart helps there.
 func detectK3sSymptoms(st *State, g *Guest) (seen []Symptom, blind []Signal) {
-	if !g.Want.IsK3sNode() || !g.Record.Joined {
+	if !g.Want.IsK3sNode() || !g.Record.Lifecycle().InCluster() {
 		return nil, nil
 	}
 	if st.UnusableData(g).Why != "" {

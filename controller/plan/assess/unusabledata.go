@@ -70,7 +70,7 @@ func markOldData(want Desired, answers []cluster.Answer) {
 
 	someStayed := false
 	for name, r := range want.Guests {
-		someStayed = r.Joined && len(r.EtcdMembers) > 0 && !back[name] && !want.OfOthers[name]
+		someStayed = r.Lifecycle().InCluster() && len(r.EtcdMembers) > 0 && !back[name] && !want.OfOthers[name]
 		if someStayed {
 			break
 		}
@@ -123,11 +123,11 @@ func judgeUnlistedServer(g *Guest, name string, replaced bool) UnusableData {
 	r := g.Record
 	k := g.Look.GetK3S()
 	switch recorded := slices.Contains(r.EtcdMembers, name); {
-	case hasSupersededData(r, k), !r.Joined && recorded && replaced, !r.Joined && r.Disk.UUID != "":
+	case hasSupersededData(r, k), !r.Lifecycle().InCluster() && recorded && replaced, !r.Lifecycle().InCluster() && r.Disk.UUID != "":
 		return UnusableData{Why: "the node has the data of an earlier etcd member, " + name, Proven: true}
 	case isRemovedServer(r, k), recorded && !replaced:
 		return UnusableData{Why: "the node was removed from the cluster, but still has etcd data", Proven: true}
-	case g.FullyRecorded() && !r.Joined:
+	case g.FullyRecorded() && !r.Lifecycle().InCluster():
 		return UnusableData{} // its join did not finish
 	}
 	return UnusableData{Why: "the cluster does not know its etcd member " + name}

@@ -24,7 +24,7 @@ func (st *State) volumeFolders(g *Guest) []cluster.Volume {
 
 	folders := last.volumes()
 	lastBound, _ := g.History.symptomOf(SignalVolumes, uuid)
-	if !g.Record.Joined {
+	if !g.Record.Lifecycle().InCluster() {
 		folders = append(folders, lastBound.volumes()...)
 	}
 	for _, folder := range g.Look.GetVolumeFolders().GetWithFiles() {
@@ -46,7 +46,7 @@ func (st *State) volumeFolders(g *Guest) []cluster.Volume {
 	}
 
 	folders = slices.DeleteFunc(folders, func(v cluster.Volume) bool {
-		claimedAgain := g.Record.Joined && !k3s.InStorageDir(v.Path) && indexOfFolder(bound, v.Path) >= 0
+		claimedAgain := g.Record.Lifecycle().InCluster() && !k3s.InStorageDir(v.Path) && indexOfFolder(bound, v.Path) >= 0
 		state := g.folderState(v.Path)
 		return claimedAgain || state == folderEmpty || state == folderMissing || !k3s.CanCheckFolder(v.Path)
 	})

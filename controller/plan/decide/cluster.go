@@ -110,7 +110,7 @@ func checkDroppedServerData(p *planner, name string) blocker.Reason {
 	}
 	r := p.Desired.Guests[name]
 	for _, place := range p.Fleet.Ours[name] {
-		if r.Made && !r.Joined && r.UUID == place.VM.GetUuid() && r.Generation == place.Owner.Generation {
+		if r.Made && !r.Lifecycle().InCluster() && r.UUID == place.VM.GetUuid() && r.Generation == place.Owner.Generation {
 			continue
 		}
 		return blocker.Skipped(fmt.Sprintf("VM %d on %s is guest %s, which is no longer in the Spec but may be a server", place.VM.GetVmid(), place.Host, name)).With(

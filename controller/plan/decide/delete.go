@@ -54,7 +54,7 @@ func removeStaleNode(p *planner, g *assess.Guest, cause Cause, reason string) bl
 	if !p.InCluster(g) || g.Stated != nil {
 		return blocker.Reason{}
 	}
-	if l, obstacle := checkLeave(p, g); !l.Any() && (!obstacle.Blocks() || !g.Record.Joined || cause == Requested) {
+	if l, obstacle := checkLeave(p, g); !l.Any() && (!obstacle.Blocks() || !g.Record.Lifecycle().InCluster() || cause == Requested) {
 		return blocker.Reason{}
 	}
 	l, obstacle := checkStaleRemoval(p, g, "the VM no longer exists, but the node is still in the cluster")
@@ -162,7 +162,7 @@ func unjoinedNodes(p *planner) (names []string) {
 
 	for _, g := range p.guests {
 		wanted := g.Want.IsK3sNode() && !g.Want.Standby() && g.Situation != assess.HostDisabled
-		isNew := (!g.Record.Joined || g.Record.Lifecycle().VM == records.VMDeleted) && !p.AwaitsRename(g) && !fact.IsYes(p.Node(g).GetReady())
+		isNew := (!g.Record.Lifecycle().InCluster() || g.Record.Lifecycle().VM == records.VMDeleted) && !p.AwaitsRename(g) && !fact.IsYes(p.Node(g).GetReady())
 		inherits := slices.ContainsFunc(g.Want.NICs, func(nic spec.NIC) bool {
 			owner := p.DroppedAt(nic.Address.Addr().String())
 			return owner != "" && p.Deletes(owner)
@@ -242,7 +242,7 @@ func disruptionOfDeletion(g *assess.Guest) Disruption {
 // checkSpecHasServer refuses to delete a node while the Spec has no server for its cluster. No agent probes a dropped
 // guest, so the cluster could not even be asked.
 func checkSpecHasServer(p *planner, g *assess.Guest) blocker.Reason {
-	joined := func(g *assess.Guest) bool { return g.Record.Joined }
+	joined := func(g *assess.Guest) bool { return g.Record.Lifecycle().InCluster() }
 	switch {
 	case !g.HoldsCluster() || g.Stated != nil || p.JoinsExisting():
 	case slices.ContainsFunc(p.Guests, (*assess.Guest).HoldsCluster):

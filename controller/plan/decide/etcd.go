@@ -127,7 +127,7 @@ func awaitWrites(p *planner, members []*assess.Guest) {
 	for _, g := range members {
 		switch {
 		case p.isBlocked(g):
-		case !g.Record.Joined:
+		case !g.Record.Lifecycle().InCluster():
 			p.block(g, Join, p.Cluster.MayWrite().After("cannot join: "))
 		case p.actsOn(g):
 		case g.Condition.Health == assess.Unhealthy:

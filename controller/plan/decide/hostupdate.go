@@ -262,7 +262,7 @@ func verifyReturned(p *planner, op assess.Operation) {
 		}
 
 		uncordonLeftover(p, g, FinishRestart)
-		if hasNoK3s := g.Want.IsK3sNode() && !g.Record.Joined; hasNoK3s || hasNeverRunCommand(g) {
+		if hasNoK3s := g.Want.IsK3sNode() && !g.Record.Lifecycle().InCluster(); hasNoK3s || hasNeverRunCommand(g) {
 			continue
 		}
 		awaitSoak(p, g, Reboot)

@@ -159,7 +159,7 @@ func newJoinDecision(p *planner, g *assess.Guest, stale *cluster.Removal) *Decis
 	d := &Decision{Guest: g, Kind: Join, Cause: Missing, Reason: "as worker", Details: Details{Joining: &Joining{}}}
 	if g.Want.IsServer() {
 		d.Reason = "as server"
-		d.Joining.Votes = g.Record.Joined && hasVote(p, g) && stale == nil
+		d.Joining.Votes = g.Record.Lifecycle().InCluster() && hasVote(p, g) && stale == nil
 		d.Joining.Learner = slices.ContainsFunc(p.Cluster.Members, func(e *homelabv1.EtcdMember) bool { return e.GetLearner() && g.Member().Owns(e) })
 	}
 
@@ -194,7 +194,7 @@ func hasVote(p *planner, g *assess.Guest) bool {
 
 // hasOldClusterData reports whether the guest is a server that got an old system disk back, and has not joined with it yet.
 func hasOldClusterData(g *assess.Guest) bool {
-	if !g.Want.IsServer() || g.Record.Joined || g.VM == nil {
+	if !g.Want.IsServer() || g.Record.Lifecycle().InCluster() || g.VM == nil {
 		return false
 	}
 	recordIsCurrent := g.Record.UUID == g.VM.GetUuid() && g.Record.Generation == g.Owner.Generation
@@ -205,7 +205,7 @@ func hasOldClusterData(g *assess.Guest) bool {
 // servers are missing. It reports whether it did either.
 func awaitQuorum(p *planner, g *assess.Guest) bool {
 	switch {
-	case !g.Record.Joined, p.isBlocked(g) && !p.actsOn(g), !g.Responds() && !p.startsGuest(g), checkStart(p, g).Blocks():
+	case !g.Record.Lifecycle().InCluster(), p.isBlocked(g) && !p.actsOn(g), !g.Responds() && !p.startsGuest(g), checkStart(p, g).Blocks():
 		return false
 	case g.Want.IsServer() && g.Host.ClockOff().Blocks():
 		return false // decideJoin reports it
@@ -253,14 +253,14 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Removal, ok bool) {
 			return refuse(reason.After("cannot join: "))
 		}
 		stale = &l
-	case repaired && state == cluster.Unhealthy, repaired && state == cluster.Unknown && g.Record.Joined && isMembershipKnown(p, g):
+	case repaired && state == cluster.Unhealthy, repaired && state == cluster.Unknown && g.Record.Lifecycle().InCluster() && isMembershipKnown(p, g):
 		// The repair brings it back.
 	case state == cluster.Unknown && g.ReadyBy().After(p.Now) && isMembershipKnown(p, g):
 		return refuse(waitUntil(p, blocker.Waiting(why), g.ReadyBy()))
 	case g.Situation == assess.Stopped:
 	case state == cluster.Unhealthy && g.Condition.Health != assess.Booting && !g.Host.JustBooted():
 		return refuse(blocker.Skipped(why).With(remediation.K3sLogs.To("to see why", g.Name), remediation.Rejoin.To("if the problem persists, rejoin it as a new node", g.Name)))
-	case state == cluster.Unknown && !(g.Host.JustBooted() && g.Record.Joined && isMembershipKnown(p, g)):
+	case state == cluster.Unknown && !(g.Host.JustBooted() && g.Record.Lifecycle().InCluster() && isMembershipKnown(p, g)):
 		return refuse(blocker.Skipped(why))
 	}
 
@@ -366,7 +366,7 @@ func checkUnmanagedVoters(p *planner, g *assess.Guest) blocker.Reason {
 func checkJoinExisting(p *planner, g *assess.Guest) blocker.Reason {
 	switch {
 	case !g.Want.IsK3sNode() || p.Spec.K3s == nil || p.Spec.K3s.Existing == nil:
-	case !p.Cluster.Answers() && !slices.ContainsFunc(p.guests, func(o *assess.Guest) bool { return o.Record.Joined }):
+	case !p.Cluster.Answers() && !slices.ContainsFunc(p.guests, func(o *assess.Guest) bool { return o.Record.Lifecycle().InCluster() }):
 		return blocker.Skipped("not created until the server in k3s.existing responds" + blocker.Because(p.Cluster.API))
 	}
 	return blocker.Reason{}
@@ -523,7 +523,7 @@ func checkTokenRotation(p *planner, g *assess.Guest) blocker.Reason {
 	var old []string
 	for _, s := range p.servers {
 		switch {
-		case s.Name == g.Name || !s.Record.Joined || s.Look.GetK3S().GetTokenId() == "":
+		case s.Name == g.Name || !s.Record.Lifecycle().InCluster() || s.Look.GetK3S().GetTokenId() == "":
 		case !p.OldToken(s) || p.updatesK3s(s):
 			return blocker.Reason{}
 		default:

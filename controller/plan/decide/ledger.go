@@ -258,7 +258,7 @@ func needsHealing(p *planner, g *assess.Guest) bool {
 		return false
 	case g.Record.Recreating:
 		return true
-	case g.Want.IsK3sNode() && !g.Record.Joined && !g.Record.ReadyAt.IsZero():
+	case g.Want.IsK3sNode() && !g.Record.Lifecycle().InCluster() && !g.Record.ReadyAt.IsZero():
 		return false // a person ran hlctl k3s remove
 	case g.Situation == assess.Stopped && wasStoppedByUser(p, g):
 		return false

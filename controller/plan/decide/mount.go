@@ -78,7 +78,7 @@ func mountNow(p *planner, g *assess.Guest) {
 
 // noteSkippedMounts says why mounts are not changed. A new node does not join without them.
 func noteSkippedMounts(p *planner, g *assess.Guest, reason blocker.Reason) {
-	if g.Want.IsK3sNode() && !g.Record.Joined {
+	if g.Want.IsK3sNode() && !g.Record.Lifecycle().InCluster() {
 		p.block(g, Mount, reason)
 	} else {
 		p.note(g, reason)
@@ -147,7 +147,9 @@ func hasFilesToMove(p *planner, g *assess.Guest, c *homelabv1.Change) bool {
 // allowedMounts applies the policy. In a guest that may have worked, heal only repeats the mounts that it has. Any other
 // guest gets all, and so does one that joins as a new node, or its k3s would write into the bare folders.
 func allowedMounts(p *planner, g *assess.Guest, changes []*homelabv1.Change) []*homelabv1.Change {
-	joinsAsNew := func(d *Decision) bool { return d.Kind == Join && !d.Joining.Returns && !g.Record.Joined }
+	joinsAsNew := func(d *Decision) bool {
+		return d.Kind == Join && !d.Joining.Returns && !g.Record.Lifecycle().InCluster()
+	}
 	if !p.policy.omits(SpecChanged) || g.AwaitsSetup() || p.lastDecision(g, joinsAsNew) != nil {
 		return changes
 	}

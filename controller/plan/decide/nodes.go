@@ -188,7 +188,7 @@ func labelChanges(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {
 				add("k3s.labels", "", l)
 			}
 		}
-	case fact.IsYes(node.GetReady()) && len(node.GetLabels()) > 0 && g.Record.Joined && !recreated:
+	case fact.IsYes(node.GetReady()) && len(node.GetLabels()) > 0 && g.Record.Lifecycle().InCluster() && !recreated:
 		for _, c := range k3s.DifferLists(node.GetLabels(), labels, g.Record.OwnLabels()) {
 			add("k3s.labels", c.From, c.To)
 		}

@@ -84,7 +84,7 @@ const readyAgain = "wait for the node to become Ready again"
 // rejoinReason returns readyAgain if the plan should wait for a node that it starts, and otherwise "". Without a
 // quorum the Node cannot become Ready, so it notes which servers are missing instead. It cannot while etcd is full either.
 func rejoinReason(p *planner, g *assess.Guest) string {
-	if !g.Want.IsK3sNode() || !p.ClusterExists || !g.Record.Joined || p.Cluster.Full() {
+	if !g.Want.IsK3sNode() || !p.ClusterExists || !g.Record.Lifecycle().InCluster() || p.Cluster.Full() {
 		return ""
 	}
 	missing := p.Quorum.Missing(p.revives)

@@ -17,7 +17,7 @@ import (
 
 // awaitsRejoin reports whether a guest has lost the cluster's state or is about to, and keeps its disk.
 func awaitsRejoin(st *assess.State, g *assess.Guest) bool {
-	lostCluster := !g.Record.Joined && (g.Record.GivenUp || st.UnfinishedRestore() != "")
+	lostCluster := !g.Record.Lifecycle().InCluster() && (g.Record.GivenUp || st.UnfinishedRestore() != "")
 	return wasNode(g) && (lostCluster || st.Desired.Operation.Is(assess.OpRejoin))
 }
 
@@ -74,7 +74,7 @@ func deferChanges(p *planner, g *assess.Guest) {
 // takeNewMounts removes the new mounts from the decisions for a node, and returns them. A guest that joins as a new node
 // gets its mounts first, or its k3s would write into the bare folders.
 func takeNewMounts(p *planner, g *assess.Guest) (all []*homelabv1.Change) {
-	if !g.Record.Joined || p.has(g, Restart, Migrate, MoveFiles) || len(g.Disks().Moving()) > 0 {
+	if !g.Record.Lifecycle().InCluster() || p.has(g, Restart, Migrate, MoveFiles) || len(g.Disks().Moving()) > 0 {
 		return nil
 	}
 	for _, d := range p.byGuest[g.Name] {

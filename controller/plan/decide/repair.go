@@ -76,7 +76,7 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 		}
 	}
 
-	wasMember := g.Want.IsK3sNode() && (g.Record.Joined || g.WasHealthy())
+	wasMember := g.Want.IsK3sNode() && (g.Record.Lifecycle().InCluster() || g.WasHealthy())
 	if missed := g.Off() || (g.Hangs() && g.HoldsCluster()); missed && wasMember && p.Quorum.TooFewRun {
 		r := nextRepair(p, g, "the cluster needs this node", "the cluster needs this node: "+p.Quorum.Text(nil))
 		if r.kind != Reset || g.HoldsCluster() { // only a vote is worth a reset

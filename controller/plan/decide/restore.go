@@ -20,7 +20,7 @@ import (
 // restoreCluster gives up the cluster as it is. The next plan creates it again from the data of an etcd snapshot.
 func restoreCluster(p *planner, op assess.Operation) {
 	snap := op.Snapshot
-	outside := func(g *assess.Guest) bool { return g.Want.IsK3sNode() && !g.Record.Joined }
+	outside := func(g *assess.Guest) bool { return g.Want.IsK3sNode() && !g.Record.Lifecycle().InCluster() }
 	inSecondPart := p.Desired.Cluster.GetRestoring() == snap.GetName() && slices.ContainsFunc(p.guests, outside)
 	ofRecreation := p.InRecreation != nil && p.UnfinishedRestore() == snap.GetName()
 	if p.Desired.GivenUpFor == "" && (inSecondPart || ofRecreation) {

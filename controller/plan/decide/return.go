@@ -31,7 +31,7 @@ func returnToService(p *planner, op assess.Operation) {
 func hasLeftCluster(p *planner, g *assess.Guest) bool {
 	lacksNode := fact.IsYes(p.Cluster.API) && p.Node(g) == nil
 	lacksMember := g.Want.IsServer() && fact.IsYes(p.Cluster.Etcd) && p.EtcdMember(g) == nil
-	return p.LeftWithData(g) || (g.Record.Joined && (lacksNode || lacksMember))
+	return p.LeftWithData(g) || (g.Record.Lifecycle().InCluster() && (lacksNode || lacksMember))
 }
 
 // returnGuests starts the guests or their k3s, as far as that is needed, and waits until they are back.
@@ -48,7 +48,7 @@ func returnGuests(p *planner, guests []*assess.Guest) {
 			}
 		case checkStart(p, g).Blocks():
 			p.block(g, Start, checkStart(p, g))
-		case g.Record.Joined && g.K3sDead() && !p.Desired.Operation.Is(assess.OpUpdate):
+		case g.Record.Lifecycle().InCluster() && g.K3sDead() && !p.Desired.Operation.Is(assess.OpUpdate):
 			wakeGuest(p, g, RestartK3s, Interrupted, "the node stays in the cluster")
 		}
 	}
@@ -77,7 +77,7 @@ func findRevivals(p *planner) (revivals []*Decision) {
 // awaitRevival makes the restart of a working worker wait until this plan has brought Kubernetes back, and drains the node then.
 func awaitRevival(p *planner, d *Decision) {
 	g := d.Guest
-	if !p.InCluster(g) || !g.Record.Joined || g.HoldsCluster() || g.IsDown() {
+	if !p.InCluster(g) || !g.Record.Lifecycle().InCluster() || g.HoldsCluster() || g.IsDown() {
 		return
 	}
 	for _, revival := range findRevivals(p) {

@@ -376,7 +376,7 @@ func (w *World) runK3sStep(h *Host, s *homelabv1.Step, vm *VM, how Outcome) erro
 		if _, _, ok := w.Quorum(); !ok || !followed {
 			return errStep
 		}
-	} else if _, _, ok := w.Quorum(); !ok && w.Memory[vm.Guest].Joined {
+	} else if _, _, ok := w.Quorum(); !ok && w.Memory[vm.Guest].Lifecycle().InCluster() {
 		return errStep // no server can issue a token, so the step only waits for this node
 	} else if err := w.checkJoin(s, m, vm); err != nil {
 		return err
@@ -391,7 +391,7 @@ func (w *World) runK3sStep(h *Host, s *homelabv1.Step, vm *VM, how Outcome) erro
 	}
 
 	if how == Killed {
-		if s.GetAction() == homelabv1.Action_ACTION_JOIN && m.Server && !w.Memory[vm.Guest].Joined {
+		if s.GetAction() == homelabv1.Action_ACTION_JOIN && m.Server && !w.Memory[vm.Guest].Lifecycle().InCluster() {
 			m.Learner = true
 			m.NoNode = true
 		}

@@ -21,7 +21,7 @@ func (w *World) GiveUpCluster(p *homelabv1.Plan, snap *homelabv1.Snapshot) {
 	}
 
 	for name, rec := range w.Memory {
-		if rec.Joined {
+		if rec.Lifecycle().InCluster() {
 			_ = w.storeWrites(records.Write{Guest: name, Change: records.MarkClusterAbandoned}) // that change refuses nothing
 		}
 	}

@@ -100,7 +100,7 @@ func (w *World) storeDrain(p *homelabv1.Plan) {
 
 // endDrains forgets the drains of hosts that are back, and one that has stopped nothing.
 func (w *World) endDrains(p *homelabv1.Plan, flawless bool) {
-	if d := p.GetDrain(); d != nil && !flawless && !slices.ContainsFunc(d.GetGuests(), func(g string) bool { return w.Memory[g].Resting }) {
+	if d := p.GetDrain(); d != nil && !flawless && !slices.ContainsFunc(d.GetGuests(), func(g string) bool { return w.Memory[g].Lifecycle().Stop.IsRecorded() }) {
 		delete(w.Drained, d.GetHost())
 	}
 	ends := w.op == nil || (w.op.Is(assess.OpUndrain) && (flawless || w.op.Reboot() == nil))

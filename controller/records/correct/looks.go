@@ -231,7 +231,7 @@ func (g *guest) recordMembership(look *homelabv1.GuestLook) {
 	role := runningRole(look)
 	mayBeMember := g.asCreated.IsK3sNode() || rec.Stale
 	works := role != "" && mayBeMember && fact.IsYes(g.cluster.Node(g.asCreated.NodeName()).GetReady())
-	if works && rec.Lifecycle().Membership != records.Member {
+	if works && !rec.Lifecycle().InCluster() {
 		rec.Joined = true
 		rec.OlderCopy = false
 		rec.EarlierNode = ""

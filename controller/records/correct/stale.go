@@ -75,7 +75,7 @@ func (g *guest) catchUpWithVM(vm *homelabv1.VirtualMachine) {
 func (g *guest) catchUpWithProbe(look *homelabv1.GuestLook) {
 	rec := &g.rec
 	k := look.GetK3S()
-	if g.cluster.Split != "" || !fact.IsYes(g.cluster.API) || rec.Lifecycle().Membership != records.Member {
+	if g.cluster.Split != "" || !fact.IsYes(g.cluster.API) || !rec.Lifecycle().InCluster() {
 		return
 	}
 
@@ -121,7 +121,7 @@ func (g *guest) agreesWith(sp *spec.Spec, vm *homelabv1.VirtualMachine, look *ho
 	switch {
 	case !sameSizes || !sameAddresses || !sameDisks:
 		return false
-	case g.rec.Lifecycle().Membership != records.Member && (want.Standby() || !want.IsK3sNode()):
+	case !g.rec.Lifecycle().InCluster() && (want.Standby() || !want.IsK3sNode()):
 		return look != nil || want.Standby()
 	}
 	node := g.cluster.Node(g.asCreated.NodeName())
