@@ -203,7 +203,7 @@ func (u *k3sUpdate) prepare(ctx context.Context, req *agentv1.RunRequest) error 
 		key := change.Option
 		switch value, there := wanted[key]; {
 		case !change.Is(setting.K3sConfig) || key == k3s.NodeLabel:
-		case c.GetTo() == "":
+		case !change.HasNewValue():
 			drop = append(drop, key)
 		case there:
 			user[key] = value

@@ -91,7 +91,7 @@ func mountRequest(req *agentv1.RunRequest, vm *homelabv1.VirtualMachine) (mount.
 	for _, c := range slices.Concat(req.GetStep().GetChanges(), req.GetStep().GetMoves()) {
 		change := setting.Parse(c)
 		slot := change.Device
-		mounts := c.GetTo() != ""
+		mounts := change.HasNewValue()
 		inSlot := func(d *homelabv1.Disk) bool { return d.GetSlot() == slot }
 		switch {
 		case !change.IsMount(), mounts && !diskslot.MountPath.MatchString(c.GetTo()), !mounts && len(req.GetStep().GetMoves()) > 0:

@@ -6,7 +6,6 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -45,7 +44,7 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 	if len(c.addresses) > 0 {
 		// Prepare the guest first, because it may refuse. It would then keep booting with its old
 		// address.
-		if err := s.changeInside(ctx, req.GetWant(), map[string]bool{addressesInside: true}, nil, e); err != nil {
+		if err := s.changeInside(ctx, req.GetWant(), []string{addressesInside}, nil, e); err != nil {
 			failures = append(failures, err)
 		} else {
 			c.later = append(c.later, addressSettings(c.addresses, req.GetWant().GetHardware())...)
@@ -72,7 +71,7 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 	}
 
 	failures = append(failures, s.changeInside(ctx, req.GetWant(), c.inside, c.removedKeys, e))
-	changed := slices.Concat(c.now, c.later, slices.Sorted(maps.Keys(c.inside)))
+	changed := slices.Concat(c.now, c.later, c.inside)
 	if len(c.packages) > 0 {
 		changed = append(changed, "packages")
 	}
@@ -86,7 +85,7 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 		failures = append(failures, s.addPackages(ctx, req.GetWant(), c.packages, e))
 	}
 	if c.unplugs && runs && id.GetGeneration() > 0 {
-		if err := s.changeInside(ctx, req.GetWant(), map[string]bool{addressesInside: true}, nil, e); err != nil {
+		if err := s.changeInside(ctx, req.GetWant(), []string{addressesInside}, nil, e); err != nil {
 			text += fmt.Sprintf("; the guest may wait for the removed interface when it boots: %v", err)
 		}
 	}
@@ -102,7 +101,7 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 // sortedChanges are the changes of a step, by how they are made.
 type sortedChanges struct {
 	now, later  []string // settings of the VM that take effect at once, and at its next start
-	inside      map[string]bool
+	inside      []string
 	removedKeys []string // SSH keys
 	packages    []string
 	addresses   []*homelabv1.Change
@@ -111,13 +110,13 @@ type sortedChanges struct {
 }
 
 func sortChanges(changes []*homelabv1.Change) sortedChanges {
-	all := sortedChanges{inside: map[string]bool{}}
+	var all sortedChanges
 	for _, c := range changes {
 		change := setting.Parse(c)
 		all.network = all.network || change.IsDevice(setting.NIC) || change.IsAddress() || change.Is(setting.DNS, setting.Search)
 		switch {
 		case change.Is(setting.SSHKeys, setting.DNS, setting.Search):
-			all.inside[c.GetSetting()] = true
+			all.inside = append(all.inside, c.GetSetting())
 			if change.Is(setting.SSHKeys) && change.Op == setting.Remove {
 				all.removedKeys = append(all.removedKeys, c.GetFrom())
 			}
@@ -133,6 +132,9 @@ func sortChanges(changes []*homelabv1.Change) sortedChanges {
 			all.unplugs = all.unplugs || removesNIC
 		}
 	}
+
+	slices.Sort(all.inside)
+	all.inside = slices.Compact(all.inside)
 	return all
 }
 
@@ -185,27 +187,27 @@ func addressSettings(changes []*homelabv1.Change, h *homelabv1.Hardware) []strin
 const changeInsideTimeout = time.Minute
 
 // changeInside applies the named settings inside the guest: SSH keys, addresses and DNS.
-func (s *settings) changeInside(ctx context.Context, want *homelabv1.GuestWant, settings map[string]bool, removed []string, e step.Emit) error {
+func (s *settings) changeInside(ctx context.Context, want *homelabv1.GuestWant, settings, removed []string, e step.Emit) error {
 	if len(settings) == 0 {
 		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, changeInsideTimeout)
 	defer cancel()
-	return e.Call(step.CallGuest, append([]string{"change"}, slices.Sorted(maps.Keys(settings))...), func() (int, error) {
+	return e.Call(step.CallGuest, append([]string{"change"}, settings...), func() (int, error) {
 		sh, err := s.guests.Open(ctx, want)
 		if err != nil {
 			return 0, err
 		}
 		defer sh.Close()
 
-		if settings["sshKeys"] {
+		if setting.ContainsName(settings, setting.SSHKeys) {
 			err = s.guests.Keys.Authorize(ctx, sh, want.GetUser(), want.GetAuthorizedKeys(), removed)
 		}
-		if settings[addressesInside] {
+		if slices.Contains(settings, addressesInside) {
 			err = guest.TakeAddresses(ctx, sh)
 		}
-		if settings["dns"] || settings["search"] {
+		if setting.ContainsName(settings, setting.DNS) || setting.ContainsName(settings, setting.Search) {
 			err = errors.Join(err, guest.SetResolvers(ctx, sh, want.GetHardware().GetDns(), want.GetHardware().GetSearch()))
 		}
 		return 0, err

@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -84,14 +85,14 @@ func restoreRequest(node *homelabv1.Node, old *records.NodeSettings) *agentv1.Ru
 	old = cmp.Or(old, &records.NodeSettings{})
 	step := &homelabv1.Step{Action: homelabv1.Action_ACTION_LABEL}
 	for _, label := range old.Labels {
-		step.Changes = append(step.Changes, &homelabv1.Change{Setting: "k3s.labels", To: label})
+		step.Changes = append(step.Changes, &homelabv1.Change{Setting: string(setting.K3sLabels), To: label})
 	}
 	for _, taint := range old.Taints {
-		step.Changes = append(step.Changes, &homelabv1.Change{Setting: "k3s.taints", To: taint})
+		step.Changes = append(step.Changes, &homelabv1.Change{Setting: string(setting.K3sTaints), To: taint})
 	}
 	for _, taint := range node.GetTaints() {
 		if k3s.IsReturningTaint(taint) {
-			step.Changes = append(step.Changes, &homelabv1.Change{Setting: "k3s.taints", From: taint})
+			step.Changes = append(step.Changes, &homelabv1.Change{Setting: string(setting.K3sTaints), From: taint})
 		}
 	}
 	return &agentv1.RunRequest{Step: step, NodeAnnotations: old.Annotations, OthersCordon: old.Cordoned}

@@ -232,7 +232,7 @@ func (r *Guest) Mounted(changes []*homelabv1.Change) {
 	for _, c := range changes {
 		slot := setting.Parse(c).Device
 		all[slot] = c.GetTo()
-		if c.GetTo() == "" {
+		if !setting.Parse(c).HasNewValue() {
 			delete(all, slot)
 		}
 	}

@@ -54,19 +54,19 @@ func ChangeText(c *homelabv1.Change) string {
 		return "install " + strings.ReplaceAll(c.GetTo(), " ", ", ")
 	case change.Is(setting.CloudInit):
 		return "cloudInit changed"
-	case change.IsK3sFile() && c.GetFrom() == "": // a file's values are digests, so they are not shown
+	case change.IsK3sFile() && !change.HasOldValue(): // a file's values are digests, so they are not shown
 		return "add " + name
-	case change.IsK3sFile() && c.GetTo() == "":
+	case change.IsK3sFile() && !change.HasNewValue():
 		return "remove " + name
 	case change.IsK3sFile():
 		return "update " + name
-	case c.GetFrom() == c.GetTo(): // the result of the last attempt is unknown
+	case change.Repeats: // the result of the last attempt is unknown
 		return "set " + strings.TrimSpace(name+" "+c.GetTo()) + " again (the last attempt did not finish)"
-	case c.GetFrom() == "":
+	case !change.HasOldValue():
 		return fmt.Sprintf("add %s %s", name, c.GetTo())
 	case change.RemovesDataDisk():
 		return fmt.Sprintf("detach and retain %s %s", name, c.GetFrom())
-	case c.GetTo() == "":
+	case !change.HasNewValue():
 		return fmt.Sprintf("remove %s %s", name, c.GetFrom())
 	}
 	return fmt.Sprintf("%s %s -> %s", name, c.GetFrom(), c.GetTo())

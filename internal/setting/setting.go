@@ -4,6 +4,7 @@ package setting
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -23,6 +24,10 @@ const (
 	PCI        Key = "pci"
 	USB        Key = "usb"
 	Hookscript Key = "hookscript"
+	Machine    Key = "machine"
+	Startup    Key = "startup"
+	Tags       Key = "tags"
+	OnBoot     Key = "onboot"
 	Pool       Key = "pool"
 	Options    Key = "options" // Proxmox's own settings
 
@@ -75,12 +80,21 @@ func ParseName(name string) Setting {
 		return Setting{Key: Key("k3s." + second), Option: option}
 	case first == "scsi0":
 		return Setting{SystemDisk, first, option}
-	case kind == "scsi":
+	case kind == "scsi", kind == "virtio", kind == "sata":
 		return Setting{DataDisk, first, option}
 	case kind == "net":
 		return Setting{NIC, first, option}
 	}
 	return Setting{Key: Key(first), Option: option}
+}
+
+// OfK3sFile returns the setting of a file of k3s, by the name that the records have for the file.
+func OfK3sFile(name string) Setting { return ParseName("k3s." + name) }
+
+// Position returns the position of an interface among those of its guest, from 0.
+func (s Setting) Position() int {
+	position, _ := strconv.Atoi(strings.TrimPrefix(s.Device, "net"))
+	return position
 }
 
 // Is reports whether the setting belongs to one of the keys.
@@ -127,11 +141,13 @@ const (
 type Change struct {
 	Setting
 	Op Op
+	// Repeats is true if the value stays the same, because the result of an earlier attempt is unknown.
+	Repeats bool
 }
 
 // Parse returns the meaning of a change.
 func Parse(c *homelabv1.Change) Change {
-	change := Change{Setting: ParseName(c.GetSetting())}
+	change := Change{Setting: ParseName(c.GetSetting()), Repeats: c.GetFrom() == c.GetTo()}
 	switch {
 	case c.GetFrom() != "" && c.GetTo() != "":
 		change.Op = Modify
@@ -142,6 +158,12 @@ func Parse(c *homelabv1.Change) Change {
 	}
 	return change
 }
+
+// HasOldValue reports whether the setting had a known value before the change.
+func (c Change) HasOldValue() bool { return c.Op == Modify || c.Op == Remove }
+
+// HasNewValue reports whether the setting has a known value after the change.
+func (c Change) HasNewValue() bool { return c.Op == Add || c.Op == Modify }
 
 // ResizesDisk reports whether a disk gets another size.
 func (c Change) ResizesDisk() bool { return c.IsDevice(SystemDisk, DataDisk) && c.Op == Modify }
@@ -155,6 +177,11 @@ func (c Change) RemovesDataDisk() bool { return c.IsDevice(DataDisk) && c.Op == 
 // Contains reports whether one of the changes belongs to the key.
 func Contains(changes []*homelabv1.Change, key Key) bool {
 	return slices.ContainsFunc(changes, func(c *homelabv1.Change) bool { return Parse(c).Is(key) })
+}
+
+// ContainsName reports whether one of the dotted names belongs to the key.
+func ContainsName(names []string, key Key) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return ParseName(name).Is(key) })
 }
 
 // ContainsAddress reports whether one of the changes is that of an address or the gateway.

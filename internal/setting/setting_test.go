@@ -50,3 +50,20 @@ func TestChangeResizesOrRemovesOnlyWholeDisks(t *testing.T) {
 		}
 	}
 }
+
+func TestChangeReportsItsValues(t *testing.T) {
+	for _, tc := range []struct {
+		from, to                string
+		hasOld, hasNew, repeats bool
+	}{
+		{to: "/srv", hasNew: true},
+		{from: "/srv", hasOld: true},
+		{from: "/srv", to: "/data", hasOld: true, hasNew: true},
+		{from: "/srv", to: "/srv", hasOld: true, hasNew: true, repeats: true},
+	} {
+		c := Parse(&homelabv1.Change{Setting: "scsi1.mount", From: tc.from, To: tc.to})
+		if c.HasOldValue() != tc.hasOld || c.HasNewValue() != tc.hasNew || c.Repeats != tc.repeats {
+			t.Errorf("got %+v, want %+v", c, tc)
+		}
+	}
+}

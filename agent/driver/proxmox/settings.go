@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // applySettings applies the settings that the request names, and grows the VM's disks. It verifies the
@@ -34,8 +35,8 @@ func (s *session) applySettings(ctx context.Context, req *driverv1.UpdateRequest
 		if err != nil {
 			return nil, err
 		}
-		for _, setting := range req.GetSettings() {
-			slot, _, _ := strings.Cut(setting, ".")
+		for _, name := range req.GetSettings() {
+			slot := setting.ParseName(name).Device
 			if d, ok := c.Drive(slot); ok && parse.Foreign(d.Volid, vmid) {
 				return nil, errdefs.Errorf(errdefs.ErrRefused, "%s of VM %d is not changed: its volume %s belongs to VMID %d", slot, vmid, d.Volid, parse.Owner(d.Volid))
 			}
@@ -91,7 +92,7 @@ func (s *session) applySettings(ctx context.Context, req *driverv1.UpdateRequest
 			}
 		}
 	}
-	if slices.Contains(req.GetSettings(), "options."+args.Pool) {
+	if setting.ContainsName(req.GetSettings(), setting.Pool) {
 		return s.setPool(ctx, hw.GetOptions()[args.Pool])
 	}
 	return nil
@@ -109,7 +110,7 @@ func (s *session) revertPending(ctx context.Context, req *driverv1.UpdateRequest
 		forNext, nextErr := args.Change(vmid, req.GetHardware(), req.GetSettings(), c.AtNextStart().Main.Keys, c.Digest)
 		forRunning, runningErr := args.Change(vmid, req.GetHardware(), req.GetSettings(), c.Main.Keys, c.Digest)
 		differing := forNext.Keys()
-		if slices.Contains(req.GetSettings(), "cpus") && c.CPUs() == req.GetHardware().GetCpus() {
+		if setting.ContainsName(req.GetSettings(), setting.CPUs) && c.CPUs() == req.GetHardware().GetCpus() {
 			differing = append(differing, "cores", "sockets", "vcpus") // each of them changes the number
 		}
 		keys := slices.DeleteFunc(pendingSettings(c), func(key string) bool {

@@ -108,7 +108,7 @@ func (dr Drift) changedSinceAdoption(want *spec.Guest) (inVM, inGuest []string) 
 	changed := func(name string) bool { return then[name] != "" && then[name] != now[name] }
 
 	for _, c := range dr.differences() {
-		if key := setting.Parse(c).Key.TopLevel(); !want.States(key) && (changed(key) || c.GetTo() == "") {
+		if key := setting.Parse(c).Key.TopLevel(); !want.States(key) && (changed(key) || !setting.Parse(c).HasNewValue()) {
 			inVM = append(inVM, key)
 		}
 	}

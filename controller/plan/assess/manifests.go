@@ -2,9 +2,9 @@ package assess
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -34,11 +34,11 @@ func (dr Drift) Manifests() (l k3s.Losses, known bool) {
 		files := serverFiles(dr.st.Desired.Last)
 		now := k3s.Sums(serverFiles(dr.st.Spec))
 		var changed []k3s.File
-		for setting, sum := range dr.g.Record.K3sFiles {
-			if !strings.HasPrefix(setting, "manifests.") || now[setting] == sum {
+		for name, sum := range dr.g.Record.K3sFiles {
+			if !setting.OfK3sFile(name).Is(setting.K3sManifest) || now[name] == sum {
 				continue
 			}
-			i := slices.IndexFunc(files, func(f k3s.File) bool { return f.Setting == setting && f.Sum() == sum })
+			i := slices.IndexFunc(files, func(f k3s.File) bool { return f.Setting == name && f.Sum() == sum })
 			if i < 0 {
 				return k3s.Losses{}, false
 			}

@@ -89,9 +89,9 @@ func MayMount(g *Guest) blocker.Reason {
 
 // MovesFiles reports whether a change of a mount moves files: its folder has some, or their move was interrupted.
 func (ds Disks) MovesFiles(c *homelabv1.Change) bool {
-	slot := setting.Parse(c).Device
-	hasFiles := c.GetFrom() == "" && slices.Contains(ds.g.Look.GetFoldersWithFiles(), c.GetTo())
-	return c.GetTo() != "" && (hasFiles || ds.Moving()[slot] == c.GetTo())
+	mount := setting.Parse(c)
+	hasFiles := !mount.HasOldValue() && slices.Contains(ds.g.Look.GetFoldersWithFiles(), c.GetTo())
+	return mount.HasNewValue() && (hasFiles || ds.Moving()[mount.Device] == c.GetTo())
 }
 
 // Moving returns the folders whose move onto a disk was interrupted.

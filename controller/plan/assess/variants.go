@@ -98,7 +98,7 @@ func AsFound(g *Guest, at inventory.Place) *Guest {
 func (st *State) WithoutDroppedDevices(g *Guest) *Guest {
 	next := *g
 	for _, c := range st.Drift(g).Hardware() {
-		if !setting.Parse(c).Is(setting.PCI, setting.USB) || c.GetTo() != "" {
+		if !setting.Parse(c).Is(setting.PCI, setting.USB) || setting.Parse(c).HasNewValue() {
 			continue
 		}
 

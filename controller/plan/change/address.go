@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -22,7 +21,7 @@ const (
 )
 
 // Gateway is the setting for the default route of a guest with a static address.
-const Gateway = "gateway"
+const Gateway = string(setting.Gateway)
 
 // dhcp is the value in GuestSettings for an interface without a static address.
 const dhcp = "DHCP"
@@ -34,12 +33,8 @@ func AddressOf(nic int) string { return fmt.Sprintf("net%d.ip", nic) }
 // unless they are changing. An interface that is added there later is new to the guest.
 func Unplugged(got map[string]string, nics int) map[string]string {
 	unplugged := func(name, text string) bool {
-		number, ok := strings.CutSuffix(strings.TrimPrefix(name, "net"), ".ip")
-		if !ok {
-			return false
-		}
-		nic, _ := strconv.Atoi(number) // AddressOf wrote it
-		return nic >= max(nics, 1) && !parseAddress(text).changes()
+		s := setting.ParseName(name)
+		return s.IsIP() && s.Position() >= max(nics, 1) && !parseAddress(text).changes()
 	}
 
 	got = maps.Clone(got)

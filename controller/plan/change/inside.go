@@ -11,9 +11,9 @@ import (
 
 // Settings inside a guest that change while it runs. The agent writes them over its shell.
 const (
-	SSHKeys = "sshKeys"
-	DNS     = "dns"
-	Search  = "search"
+	SSHKeys = string(setting.SSHKeys)
+	DNS     = string(setting.DNS)
+	Search  = string(setting.Search)
 )
 
 // GuestSettings returns the Spec's in-guest settings, by name. The VM's configuration does not show them, so the

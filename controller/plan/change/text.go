@@ -27,7 +27,7 @@ func recreateText(c *homelabv1.Change) string {
 		return "hostname " + c.GetFrom() + " -> " + c.GetTo()
 	}
 	nic := parsed.Device
-	if !parsed.IsIP() || c.GetTo() == "" {
+	if !parsed.IsIP() || !parsed.HasNewValue() {
 		return action.ChangeText(c)
 	}
 

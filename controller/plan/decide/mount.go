@@ -57,7 +57,7 @@ func mountNow(p *planner, g *assess.Guest) {
 			continue
 		}
 		plain = append(plain, c)
-		if c.GetFrom() != c.GetTo() {
+		if !setting.Parse(c).Repeats {
 			warnOfClaims(p, g, slot, unmountedFate)
 		}
 	}
@@ -153,7 +153,7 @@ func allowedMounts(p *planner, g *assess.Guest, changes []*homelabv1.Change) []*
 	if !p.policy.omits(SpecChanged) || g.AwaitsSetup() || p.lastDecision(g, joinsAsNew) != nil {
 		return changes
 	}
-	return slices.DeleteFunc(changes, func(c *homelabv1.Change) bool { return c.GetFrom() != c.GetTo() })
+	return slices.DeleteFunc(changes, func(c *homelabv1.Change) bool { return !setting.Parse(c).Repeats })
 }
 
 // withDisks drops the mounts of disks that the VM does not have after the plan's live changes, or else after its boot.
@@ -179,8 +179,8 @@ func withDisks(p *planner, g *assess.Guest, changes []*homelabv1.Change, booted 
 	}
 
 	return slices.DeleteFunc(changes, func(c *homelabv1.Change) bool {
-		slot := setting.Parse(c).Device
-		return c.GetTo() != "" && !g.Disks().Has(slot) && !slices.Contains(coming, slot)
+		mount := setting.Parse(c)
+		return mount.HasNewValue() && !g.Disks().Has(mount.Device) && !slices.Contains(coming, mount.Device)
 	})
 }
 
@@ -227,7 +227,7 @@ func moveFiles(p *planner, g *assess.Guest, moves []*homelabv1.Change) blocker.R
 	var texts []string
 	for _, c := range moves {
 		slot := setting.Parse(c).Device
-		if c.GetFrom() == c.GetTo() {
+		if setting.Parse(c).Repeats {
 			texts = append(texts, fmt.Sprintf("finishes the interrupted move of %s to %s (the copy is already verified)", c.GetTo(), slot))
 			continue
 		}

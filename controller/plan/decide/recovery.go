@@ -30,8 +30,8 @@ func explainPendingRejoin(what string) blocker.Reason {
 
 // isNewMount reports whether a node can go on without a change of its mounts.
 func isNewMount(g *assess.Guest, c *homelabv1.Change) bool {
-	slot := setting.Parse(c).Device
-	return c.GetTo() != "" && c.GetFrom() != c.GetTo() && !g.Disks().MountFailed(slot)
+	mount := setting.Parse(c)
+	return mount.HasNewValue() && !mount.Repeats && !g.Disks().MountFailed(mount.Device)
 }
 
 // postponeNewMounts drops the new mounts of a node that awaits its rejoin. Its pods may fill their folders as soon as it is back,

@@ -85,7 +85,9 @@ func reserveChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) {
 
 // setsKey reports whether one of the changes gives a value to a key of the Spec.
 func setsKey(changes []*homelabv1.Change, key string) bool {
-	return slices.ContainsFunc(changes, func(c *homelabv1.Change) bool { return setting.Parse(c).Key.TopLevel() == key && c.GetTo() != "" })
+	return slices.ContainsFunc(changes, func(c *homelabv1.Change) bool {
+		return setting.Parse(c).Key.TopLevel() == key && setting.Parse(c).HasNewValue()
+	})
 }
 
 // classifyChanges sorts the guest's differences into those to make now and those to make while it is stopped, and notes
@@ -103,13 +105,13 @@ func classifyChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Cha
 			continue // refuseLostDisks says so
 		}
 
-		if assess.DiskIn(g.Disks().InHolder(), c.GetSetting()) && c.GetFrom() == "" {
+		if assess.DiskIn(g.Disks().InHolder(), c.GetSetting()) && !setting.Parse(c).HasOldValue() {
 			if !g.NotStopped() {
 				continue // attachRetainedDisks attaches it
 			}
 			c.Cost = homelabv1.ChangeCost_CHANGE_COST_RESTART
 		}
-		if g.Target != nil && c.GetTo() != "" && setting.Parse(c).Is(setting.PCI, setting.USB) {
+		if g.Target != nil && setting.Parse(c).HasNewValue() && setting.Parse(c).Is(setting.PCI, setting.USB) {
 			p.note(g, blocker.Info(text+" is postponed until the guest is on "+g.Target.Name).With(thenApply))
 			continue
 		}
@@ -147,7 +149,7 @@ func classifyChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Cha
 		default:
 		}
 
-		addsDisk := setting.Parse(c).Is(setting.DataDisk) && c.GetFrom() == ""
+		addsDisk := setting.Parse(c).Is(setting.DataDisk) && !setting.Parse(c).HasOldValue()
 		if addsDisk && slices.Contains(g.Disks().Wanted(), c.GetSetting()) {
 			noteDetachedDisks(p, g, c.GetSetting())
 		}
@@ -218,7 +220,7 @@ func ChangeTexts(changes []*homelabv1.Change) string {
 
 // checkHostSupportsChange returns what the guest's present host lacks for a change. Without it, the guest would not start again.
 func checkHostSupportsChange(p *planner, g *assess.Guest, c *homelabv1.Change) blocker.Reason {
-	if c.GetTo() == "" || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RECREATE {
+	if !setting.Parse(c).HasNewValue() || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RECREATE {
 		return blocker.Reason{}
 	}
 
@@ -268,7 +270,7 @@ func checkSettingChange(p *planner, g *assess.Guest, c *homelabv1.Change, lacks 
 	case setting.Parse(c).RemovesDataDisk():
 		return checkDiskRelease(p, g, slot)
 	}
-	if c.GetTo() == "" || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RECREATE {
+	if !setting.Parse(c).HasNewValue() || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RECREATE {
 		return blocker.Reason{}
 	}
 
@@ -309,7 +311,7 @@ func checkDetachedDisks(g *assess.Guest, c *homelabv1.Change) blocker.Reason {
 // into the Spec again want its data back.
 func detachedDisks(g *assess.Guest, c *homelabv1.Change) []*homelabv1.Volume {
 	i := slices.IndexFunc(g.Want.DataDisks, func(d spec.DataDisk) bool { return d.Slot == c.GetSetting() })
-	if i < 0 || c.GetFrom() != "" {
+	if i < 0 || setting.Parse(c).HasOldValue() {
 		return nil
 	}
 	storage, _ := g.Host.Want.Storage(g.Want.DataDisks[i].Storage)

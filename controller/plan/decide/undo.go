@@ -178,17 +178,18 @@ func mountDifferences(g *assess.Guest, back *assess.KeptDisk) (texts []string) {
 	had, known := g.MountsOn(back)
 	lacksDisk := func(slot string) bool { return !hasDiskAfterUndo(g, slot) }
 	for _, c := range g.Disks().MountChanges(had, lacksDisk) {
-		slot := setting.Parse(c).Device
+		mount := setting.Parse(c)
+		slot := mount.Device
 		from := c.GetFrom()
 		to := c.GetTo()
 		switch {
 		case !known:
 			texts = append(texts, fmt.Sprintf("it is unknown whether the old system disk mounts %s at %s", slot, to))
-		case from == to:
+		case mount.Repeats:
 			texts = append(texts, fmt.Sprintf("the VM has no data disk %s for %s", slot, to))
-		case from == "":
+		case mount.Op == setting.Add:
 			texts = append(texts, fmt.Sprintf("the old system disk does not mount %s at %s", slot, to))
-		case to != "":
+		case mount.Op == setting.Modify:
 			texts = append(texts, fmt.Sprintf("the old system disk mounts %s at %s, but the Spec says %s", slot, from, to))
 		case !lacksDisk(slot):
 			texts = append(texts, fmt.Sprintf("the old system disk mounts %s at %s, but the Spec no longer has that mount", slot, from))
@@ -206,11 +207,10 @@ func mountsAfterUndo(g *assess.Guest, back *assess.KeptDisk) (changes []*homelab
 	}
 
 	for _, c := range g.Disks().MountChanges(had, func(string) bool { return true }) {
-		slot := setting.Parse(c).Device
-		switch {
-		case c.GetTo() == "":
+		switch mount := setting.Parse(c); {
+		case !mount.HasNewValue():
 			changes = append(changes, c)
-		case c.GetFrom() != "" && hasDiskAfterUndo(g, slot):
+		case mount.HasOldValue() && hasDiskAfterUndo(g, mount.Device):
 			c.To = c.GetFrom()
 			changes = append(changes, c)
 		}

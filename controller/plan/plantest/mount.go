@@ -17,7 +17,7 @@ func (w *World) changeMounts(s *homelabv1.Step, vm *VM) {
 		w.recordViolation("step %s mounts in VM %d, which has not booted", s.GetId(), vm.VMID)
 	}
 	for _, c := range s.GetChanges() {
-		if slot := setting.Parse(c).Device; c.GetTo() != "" && (!vm.hasData(slot) || slices.Contains(vm.Plugged, slot)) {
+		if slot := setting.Parse(c).Device; setting.Parse(c).HasNewValue() && (!vm.hasData(slot) || slices.Contains(vm.Plugged, slot)) {
 			w.recordViolation("step %s mounts %s, which is no disk of VM %d", s.GetId(), slot, vm.VMID)
 		}
 	}

@@ -52,7 +52,7 @@ func (w *World) updateK3s(s *homelabv1.Step, vm *VM, interrupted bool, how Outco
 		if parsed := setting.Parse(c); parsed.Is(setting.K3sConfig) {
 			key := parsed.Option
 			delete(config, key)
-			if c.GetTo() != "" {
+			if parsed.HasNewValue() {
 				config[key] = c.GetTo()
 			}
 		}
@@ -71,7 +71,7 @@ func (w *World) labelNode(s *homelabv1.Step, m *Member) {
 			list = &m.Taints
 		}
 		*list = slices.DeleteFunc(slices.Clone(*list), func(l string) bool { return l == c.GetFrom() })
-		if c.GetTo() != "" {
+		if setting.Parse(c).HasNewValue() {
 			*list = append(*list, c.GetTo())
 		}
 	}

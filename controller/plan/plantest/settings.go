@@ -3,8 +3,6 @@ package plantest
 import (
 	"cmp"
 	"slices"
-	"strconv"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -68,46 +66,45 @@ var proxmoxKeys = map[string]string{"cpus": "cores", "pci": "hostpci0"}
 // applySetting changes one setting of a VM.
 func (w *World) applySetting(s *homelabv1.Step, vm *VM, c *homelabv1.Change, target *homelabv1.Hardware) {
 	hw := vm.Hardware
-	setting := c.GetSetting()
-	name, part, _ := strings.Cut(setting, ".")
+	changed := setting.Parse(c)
+	name := cmp.Or(changed.Device, changed.Option, string(changed.Key))
 	switch {
-	case setting == "backup", part == "backup":
+	case changed.Is(setting.Backup), changed.Option == "backup":
 		vm.Hardware = WithBackups(hw)
 		for _, d := range diskslot.AllDisks(WithBackups(target)) {
-			if i := indexOfSlot(diskslot.AllDisks(vm.Hardware), d.GetSlot()); i >= 0 && (part == "" || d.GetSlot() == name) {
+			if i := indexOfSlot(diskslot.AllDisks(vm.Hardware), d.GetSlot()); i >= 0 && (changed.Is(setting.Backup) || d.GetSlot() == name) {
 				diskslot.AllDisks(vm.Hardware)[i].Backup = d.GetBackup()
 			}
 		}
-	case strings.HasPrefix(name, "scsi") && part != "":
-		diskslot.AllDisks(hw)[indexOfSlot(diskslot.AllDisks(hw), name)].Options = diskslot.AllDisks(target)[indexOfSlot(diskslot.AllDisks(target), name)].GetOptions()
-	case strings.HasPrefix(name, "scsi"):
+	case changed.IsDevice(setting.SystemDisk, setting.DataDisk):
 		w.setDisk(s, vm, name, target)
-	case strings.HasPrefix(name, "net"):
-		w.setNIC(s, vm, name, target)
-	case name == "options":
+	case changed.Is(setting.SystemDisk, setting.DataDisk):
+		diskslot.AllDisks(hw)[indexOfSlot(diskslot.AllDisks(hw), name)].Options = diskslot.AllDisks(target)[indexOfSlot(diskslot.AllDisks(target), name)].GetOptions()
+	case changed.Is(setting.NIC):
+		w.setNIC(s, vm, changed.Setting, target)
+	case changed.Is(setting.Options, setting.Pool):
 		hw.Options = target.GetOptions()
-		name = part
-	case setting == "cpus":
+	case changed.Is(setting.CPUs):
 		hw.Cpus = target.GetCpus()
-	case setting == "memory":
+	case changed.Is(setting.Memory):
 		hw.MemoryBytes = target.GetMemoryBytes()
-	case setting == "machine":
+	case changed.Is(setting.Machine):
 		hw.Machine = target.GetMachine()
-	case setting == "pci":
+	case changed.Is(setting.PCI):
 		hw.Pci = target.GetPci()
-	case setting == "usb":
+	case changed.Is(setting.USB):
 		hw.Usb = target.GetUsb()
-	case setting == "hookscript":
+	case changed.Is(setting.Hookscript):
 		hw.Hookscript = target.GetHookscript()
-	case setting == "startup":
+	case changed.Is(setting.Startup):
 		hw.Startup = target.GetStartup()
-	case setting == "tags":
+	case changed.Is(setting.Tags):
 		hw.Tags = target.GetTags()
-	case setting == "onboot":
+	case changed.Is(setting.OnBoot):
 		hw.Onboot = target.GetOnboot()
 		vm.OnBoot = target.GetOnboot()
 	default:
-		w.recordViolation("step %s changes %s, which no VM has", s.GetId(), setting)
+		w.recordViolation("step %s changes %s, which no VM has", s.GetId(), c.GetSetting())
 	}
 
 	if c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART && vm.Power != homelabv1.Power_POWER_STOPPED {
@@ -119,8 +116,8 @@ func (w *World) applySetting(s *homelabv1.Step, vm *VM, c *homelabv1.Change, tar
 }
 
 // setNIC adds, changes or removes an interface. Proxmox unplugs it for another MTU or number of queues.
-func (w *World) setNIC(s *homelabv1.Step, vm *VM, name string, target *homelabv1.Hardware) {
-	i, _ := strconv.Atoi(strings.TrimPrefix(name, "net"))
+func (w *World) setNIC(s *homelabv1.Step, vm *VM, nic setting.Setting, target *homelabv1.Hardware) {
+	i := nic.Position()
 	have := vm.Hardware.GetNics()
 	want := target.GetNics()
 	switch {
@@ -130,9 +127,12 @@ func (w *World) setNIC(s *homelabv1.Step, vm *VM, name string, target *homelabv1
 		vm.Hardware.Nics = append(have, want[i])
 	default:
 		replugs := have[i].GetMtu() != want[i].GetMtu() || have[i].GetOptions()["queues"] != want[i].GetOptions()["queues"]
-		inThisStep := slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool { return c.GetSetting() == name || c.GetSetting() == name+".queues" })
+		inThisStep := slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool {
+			other := setting.Parse(c)
+			return other.Device == nic.Device && (other.Option == "" || other.Option == "queues")
+		})
 		if replugs && inThisStep && vm.Power != homelabv1.Power_POWER_STOPPED {
-			w.recordViolation("step %s unplugs %s of VM %d while it runs", s.GetId(), name, vm.VMID)
+			w.recordViolation("step %s unplugs %s of VM %d while it runs", s.GetId(), nic.Device, vm.VMID)
 		}
 		have[i] = want[i]
 	}

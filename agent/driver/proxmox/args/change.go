@@ -11,6 +11,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // change builds one qm set call. Several settings may be properties of the same key.
@@ -26,8 +27,8 @@ type change struct {
 // keeps the others. Change does not resize disks.
 func Change(vmid int32, hw *homelabv1.Hardware, settings []string, have map[string]string, digest string) (Call, error) {
 	c := &change{hw: hw, have: have, next: maps.Clone(have)}
-	for _, setting := range settings {
-		if err := c.addSetting(setting); err != nil {
+	for _, name := range settings {
+		if err := c.addSetting(name); err != nil {
 			return Call{}, err
 		}
 	}
@@ -81,42 +82,41 @@ func (c Call) Values() map[string]string {
 	return values
 }
 
-func (c *change) addSetting(setting string) error {
+func (c *change) addSetting(name string) error {
 	hw := c.hw
-	switch name, part, _ := strings.Cut(setting, "."); {
-	case name == "options":
-		return c.setOption(part)
-	case diskSlot.MatchString(name):
-		return c.setDisk(name, part)
-	case netKey.MatchString(name):
-		position, _ := strconv.Atoi(strings.TrimPrefix(name, "net"))
-		return c.setNIC(position, part)
-	case setting == "cpus":
+	switch s := setting.ParseName(name); {
+	case s.Is(setting.Options), s.IsOption(setting.Pool, Pool):
+		return c.setOption(s.Option)
+	case diskSlot.MatchString(s.Device):
+		return c.setDisk(s.Device, s.Option)
+	case netKey.MatchString(s.Device):
+		return c.setNIC(s.Position(), s.Option)
+	case s.IsDevice(setting.CPUs):
 		c.setCPUs()
-	case setting == "memory":
+	case s.IsDevice(setting.Memory):
 		c.put("memory", strconv.FormatInt(mebibytes(hw.GetMemoryBytes()), 10))
-	case setting == "machine":
+	case s.IsDevice(setting.Machine):
 		c.put("machine", hw.GetMachine())
-	case setting == "hookscript":
+	case s.IsDevice(setting.Hookscript):
 		c.put("hookscript", hw.GetHookscript())
-	case setting == "startup":
+	case s.IsDevice(setting.Startup):
 		c.put("startup", startupValue(hw.GetStartup()))
-	case setting == "tags":
+	case s.IsDevice(setting.Tags):
 		c.put("tags", tagsValue(hw.GetTags()))
-	case setting == "onboot":
+	case s.IsDevice(setting.OnBoot):
 		c.put("onboot", map[bool]string{true: "1"}[hw.GetOnboot()])
-	case setting == "backup":
+	case s.IsDevice(setting.Backup):
 		for _, d := range diskslot.AllDisks(hw) {
 			if err := c.setDisk(d.GetSlot(), "backup"); err != nil {
 				return err
 			}
 		}
-	case setting == "pci":
+	case s.IsDevice(setting.PCI):
 		c.setDevices("hostpci", hw.GetPci())
-	case setting == "usb":
+	case s.IsDevice(setting.USB):
 		c.setDevices("usb", hw.GetUsb())
 	default:
-		return errdefs.Errorf(errdefs.ErrUnsupported, "this driver cannot change %q", setting)
+		return errdefs.Errorf(errdefs.ErrUnsupported, "this driver cannot change %q", name)
 	}
 	return nil
 }
