@@ -146,7 +146,7 @@ func (pr Printer) reportGuests(s *RunState) {
 		r := row{name: g.name()}
 		r.word, r.colour, r.rest = g.outcome()
 		if first := s.guestWithSameError(g); first != nil {
-			r.rest = strings.Replace(r.rest, g.failed, "for the same reason as "+first.Guest+", on "+g.host, 1)
+			r.rest = g.failureText("for the same reason as " + first.Guest + ", on " + g.host)
 		}
 		if tried := s.Tried[g.Guest]; r.rest == "" && len(tried) > 0 {
 			r.rest = human.Enumerate(tried) + " did not help"

@@ -500,7 +500,7 @@ func (p *Progress) Effects() string {
 			word = changing.Did // a label or a manifest
 		}
 		if d == words.Delete && words.OfSteps(p.Steps) != words.Delete {
-			word = "destroyed" // a recreation was planned, but only the old VM is gone
+			word = onlyDestroyed
 		}
 		break
 	}
@@ -538,10 +538,8 @@ func (p *Progress) restarts() bool {
 func (p *Progress) outcome() (word, colour, text string) {
 	effects := p.Effects()
 	switch {
-	case p.failed != "" && effects == "destroyed":
-		return "failed", terminal.Red, p.failed + "\nthe VM was deleted and is not recreated yet; to continue, run the same command again"
 	case p.failed != "":
-		return "failed", terminal.Red, p.failed
+		return "failed", terminal.Red, p.failureText(p.failed)
 	case p.note != "" && effects != "":
 		return effects, terminal.Yellow, p.note + ": " + p.noteText
 	case p.note == "refused":
@@ -556,6 +554,17 @@ func (p *Progress) outcome() (word, colour, text string) {
 		return effects, terminal.Green, p.retainedAt
 	}
 	return effects, terminal.Green, ""
+}
+
+// onlyDestroyed is the effect of a recreation that has not got further than deleting the old VM.
+const onlyDestroyed = "destroyed"
+
+// failureText returns the cause of a failure, followed by what the user must know about the state of the VM.
+func (p *Progress) failureText(cause string) string {
+	if p.Effects() == onlyDestroyed {
+		return cause + "\nthe VM was deleted and is not recreated yet; to continue, run the same command again"
+	}
+	return cause
 }
 
 // addNote keeps a note for the report. A run first repeats the notes of its plan, which were shown with it.

@@ -2,7 +2,6 @@ package request
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan"
@@ -30,7 +29,7 @@ func (pl *Planner) refuseForVersion(req Request, w fleet.State, p *homelabv1.Pla
 	if !refusal.Blocks() {
 		return
 	}
-	if !slices.ContainsFunc(p.GetNotes(), func(n *homelabv1.Note) bool { return strings.Contains(n.GetText(), refusal.Text) }) {
+	if !slices.ContainsFunc(p.GetNotes(), func(n *homelabv1.Note) bool { return n.GetCause() == refusal.Cause }) {
 		p.Notes = append(p.Notes, refusal.After("k3s.version "+req.Spec.K3s.Version+" is not possible: ").Note("", ""))
 	}
 	if len(p.GetSteps()) == 0 {

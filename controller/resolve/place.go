@@ -202,7 +202,7 @@ func (r *resolver) whyThere(g *guest, h *host) string {
 // fitsNowhere says what each host lacks. It is a refusal unless a host is only away.
 func (r *resolver) fitsNowhere(g *guest) blocker.Reason {
 	const most = 10
-	why := blocker.Refused("")
+	kind := homelabv1.NoteKind_NOTE_KIND_REFUSED
 	lines := []string{"the guest does not fit on any host"}
 	more := 0
 	var ways []remediation.Way
@@ -212,7 +212,7 @@ func (r *resolver) fitsNowhere(g *guest) blocker.Reason {
 			continue
 		}
 		if h.whyUnavailable.Kind == homelabv1.NoteKind_NOTE_KIND_SKIPPED {
-			why.Kind = h.whyUnavailable.Kind
+			kind = h.whyUnavailable.Kind
 		}
 		switch {
 		case len(lines) > most:
@@ -238,7 +238,7 @@ func (r *resolver) fitsNowhere(g *guest) blocker.Reason {
 	}
 	key := "guests." + g.entryKey(r)
 	ways = append(ways, remediation.Edit(key, "", "change "+key+" in "+r.keyPosition("guests."+g.Name)+", free up resources, or add a host").Then(remediation.Plan))
-	why.Text = strings.Join(lines, "\n")
+	why := blocker.New(kind, strings.Join(lines, "\n"))
 	for _, w := range ways {
 		if !slices.ContainsFunc(why.Ways(), func(have remediation.Way) bool { return have.Purpose == w.Purpose }) {
 			why.Offer(w)

@@ -28,7 +28,8 @@ type Reason struct {
 	// Cause is set only where a program must tell this reason from others.
 	Cause homelabv1.Cause
 
-	fixes *[]remediation.Way // a pointer, so that reasons can be compared; the list never changes
+	obstacle string             // the line of Text that the next fixes address
+	fixes    *[]remediation.Way // a pointer, so that reasons can be compared; the list never changes
 }
 
 // Ways returns the fixes that Text names.
@@ -47,10 +48,9 @@ func (r Reason) With(ways ...remediation.Way) Reason {
 	if len(ways) == 0 {
 		return r
 	}
-	because := r.obstacle()
 	all := slices.Clone(r.Ways())
 	for _, w := range ways {
-		w.Because = because
+		w.Because = r.obstacle
 		r.Text = r.Text + "\n" + w.String()
 		all = append(all, w)
 	}
@@ -61,22 +61,10 @@ func (r Reason) With(ways ...remediation.Way) Reason {
 // Offer adds fixes to a reason that Reasons has collected.
 func (r *Reason) Offer(ways ...remediation.Way) { *r = r.With(ways...) }
 
-// obstacle returns the last line of the text that is neither a fix nor an indented detail.
-func (r Reason) obstacle() string {
-	if ways := r.Ways(); len(ways) > 0 && strings.HasSuffix(r.Text, ways[len(ways)-1].String()) {
-		return ways[len(ways)-1].Because
-	}
-	for _, line := range slices.Backward(strings.Split(r.Text, "\n")) {
-		if !strings.HasPrefix(line, " ") {
-			return line
-		}
-	}
-	return ""
-}
-
 // And returns the reason with the text and the fixes of another reason below it.
 func (r Reason) And(more Reason) Reason {
 	r.Text += "\n" + more.Text
+	r.obstacle = more.obstacle
 	if more.fixes != nil {
 		r.fixes = new(slices.Concat(r.Ways(), more.Ways()))
 	}
@@ -113,45 +101,63 @@ func (r Reason) Blocks() bool { return r.Kind != homelabv1.NoteKind_NOTE_KIND_UN
 
 // After returns the reason with text as its prefix. The zero Reason stays zero.
 func (r Reason) After(text string) Reason {
+	if !r.Blocks() {
+		return r
+	}
+
+	if r.Text == r.obstacle {
+		r.obstacle = text + r.obstacle
+	}
+	r.Text = text + r.Text
+	return r
+}
+
+// Below returns the reason below lines that give its context. The zero Reason stays zero.
+func (r Reason) Below(context string) Reason {
 	if r.Blocks() {
-		r.Text = text + r.Text
+		r.Text = context + "\n" + r.Text
 	}
 	return r
 }
 
+// New returns a reason of the given kind. The first line of text states the obstacle, and further lines are details.
+func New(kind homelabv1.NoteKind, text string) Reason {
+	return Reason{Kind: kind, Text: text, obstacle: human.FirstLine(text)}
+}
+
 // Refused returns a reason that stays until a user changes something.
 func Refused(text string) Reason {
-	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Text: text}
+	return New(homelabv1.NoteKind_NOTE_KIND_REFUSED, text)
 }
 
 // Skipped returns a reason that lasts while information is missing.
 func Skipped(text string) Reason {
-	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_SKIPPED, Text: text}
+	return New(homelabv1.NoteKind_NOTE_KIND_SKIPPED, text)
 }
 
 // Busy returns a reason that lasts while other work is in progress.
 func Busy(text string) Reason {
-	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_BUSY, Text: text}
+	return New(homelabv1.NoteKind_NOTE_KIND_BUSY, text)
 }
 
 // Waiting returns a reason that ends by itself after a short time.
 func Waiting(text string) Reason {
-	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_WAITING, Text: text}
+	return New(homelabv1.NoteKind_NOTE_KIND_WAITING, text)
 }
 
 // Unchanged returns the reason that there is nothing to do.
 func Unchanged(text string) Reason {
-	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_UNCHANGED, Text: text}
+	return New(homelabv1.NoteKind_NOTE_KIND_UNCHANGED, text)
 }
 
 // Info returns a remark. It does not make a run incomplete.
 func Info(text string) Reason {
-	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_INFO, Text: text}
+	return New(homelabv1.NoteKind_NOTE_KIND_INFO, text)
 }
 
 // Warning returns a remark about a risk.
 func Warning(text string) Reason {
-	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_WARNING, Text: text}
+	return New(homelabv1.NoteKind_NOTE_KIND_WARNING, text)
 }
 
 // Reasons collects the reasons against one action.
@@ -196,7 +202,7 @@ func (all *Reasons) Reason() Reason {
 			case joined.Blocks():
 				joined = joined.And(r)
 			default:
-				joined = Reason{Kind: kind, Text: r.Text, fixes: r.fixes}
+				joined = Reason{Kind: kind, Text: r.Text, obstacle: r.obstacle, fixes: r.fixes}
 			}
 		}
 		if joined.Blocks() {

@@ -230,7 +230,7 @@ func awaitHost(p *planner, h *inventory.Host, r *assess.Reboot) blocker.Reason {
 
 	reason := blocker.Waiting(h.Name + " is not back from its reboot yet")
 	if h.Obs != nil && hasRebooted(p, h, r) {
-		reason.Text = h.Name + " has rebooted, but " + why
+		reason = blocker.Waiting(h.Name + " has rebooted, but " + why)
 	}
 	reason.Until = r.BackBy
 	return reason

@@ -28,8 +28,12 @@ func RefusedVersion(st *assess.State) blocker.Reason {
 // checkVersionChange is checkUpgrade for the version among a node's changes.
 func checkVersionChange(p *planner, changes []*homelabv1.Change) blocker.Reason {
 	for _, c := range changes {
-		if setting.Parse(c).Is(setting.K3sVersion) {
-			return checkUpgrade(p, c.GetFrom())
+		if !setting.Parse(c).Is(setting.K3sVersion) {
+			continue
+		}
+		if reason := checkUpgrade(p, c.GetFrom()); reason.Blocks() {
+			reason.Cause = homelabv1.Cause_CAUSE_VERSION_REFUSED
+			return reason
 		}
 	}
 	return blocker.Reason{}

@@ -146,7 +146,7 @@ func checkClusterReachable(p *planner, s *assess.Guest) blocker.Reason {
 func checkStaleRemoval(p *planner, g *assess.Guest, why string) (cluster.Removal, blocker.Reason) {
 	l, reason := checkLeave(p, g)
 	if reason.Blocks() {
-		return l, reason.After(why + "\n")
+		return l, reason.Below(why)
 	}
 
 	if !l.Dead() {
@@ -158,7 +158,7 @@ func checkStaleRemoval(p *planner, g *assess.Guest, why string) (cluster.Removal
 	}
 
 	if _, reason := healthyServer(p, g); reason.Blocks() {
-		return l, reason.After(why + "\n")
+		return l, reason.Below(why)
 	}
 	return l, p.Cluster.OtherLearner(g.Member())
 }
@@ -305,7 +305,7 @@ func setAside(p *planner, g *assess.Guest, cause Cause) blocker.Reason {
 	d := Decision{Guest: g, Kind: SetAside, Cause: cause, Reason: stray.Why}
 	l, reason := checkSetAside(p, g)
 	if reason.Blocks() {
-		return reason.After(stray.Why + "\n")
+		return reason.Below(stray.Why)
 	}
 
 	var f blocker.Reasons
@@ -322,7 +322,7 @@ func setAside(p *planner, g *assess.Guest, cause Cause) blocker.Reason {
 		f.Add(reason)
 	}
 	if reason := f.Reason(); reason.Blocks() {
-		return reason.After(stray.Why + "\n")
+		return reason.Below(stray.Why)
 	}
 
 	if cause != Requested && d.Return == nil {

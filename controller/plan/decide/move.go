@@ -60,7 +60,7 @@ func refuseMove(p *planner, g *assess.Guest, reason blocker.Reason) need {
 		why.Kind = reason.Kind
 		reason = why.And(reason)
 	}
-	p.block(g, Migrate, reason.After(fmt.Sprintf("the guest stays on %s, although the Spec places it on %s\n", g.Host.Name, g.Target.Name)))
+	p.block(g, Migrate, reason.Below(fmt.Sprintf("the guest stays on %s, although the Spec places it on %s", g.Host.Name, g.Target.Name)))
 	if reason.Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED {
 		return need{}
 	}

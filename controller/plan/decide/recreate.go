@@ -132,7 +132,7 @@ func alternativeToRecreation(p *planner, g *assess.Guest) remediation.Way {
 
 // refuseRecreation says why an unhealthy guest is not recreated, and what a person can do instead.
 func refuseRecreation(p *planner, g *assess.Guest, reason blocker.Reason) {
-	reason = reason.After(g.Condition.Text(p.Now) + "\n")
+	reason = reason.Below(g.Condition.Text(p.Now))
 	switch until := electionDeadline(p, g, reason); {
 	case !until.IsZero():
 		reason = waitUntil(p, reason.As(blocker.Waiting).And(blocker.Info(fmt.Sprintf("this server may have been the etcd leader; waiting up to %s for a leader election", electionTime))), until)

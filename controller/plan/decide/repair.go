@@ -103,8 +103,8 @@ func repairOrRecreate(p *planner, g *assess.Guest) repair {
 	case awaitsCluster(p, g) && (recreates || nextRepair(p, g, "", "").kind == Recreate):
 		// With a cluster it would not be repaired in place, so a cluster that is only out of sight must not cause that.
 		if other := uncheckedNode(p, g); other != nil {
-			return repair{blocked: blocker.Skipped(fmt.Sprintf("%s\ncannot determine whether a cluster exists, because %s could not be checked%s",
-				g.Condition.Text(p.Now), other.Name, blocker.Because(other.Look.GetK3S().GetLooked()))).With(ToWake("to start the existing VM", g))}
+			return repair{blocked: blocker.Skipped(fmt.Sprintf("cannot determine whether a cluster exists, because %s could not be checked%s",
+				other.Name, blocker.Because(other.Look.GetK3S().GetLooked()))).Below(g.Condition.Text(p.Now)).With(ToWake("to start the existing VM", g))}
 		}
 	}
 	return nextRepair(p, g, keeps, fmt.Sprintf("not recreated, because %s; %s", keeps, remediation.Recreate.To("to recreate it anyway", g.Name)))
@@ -207,7 +207,7 @@ func nextRepair(p *planner, g *assess.Guest, keeps, instead string) repair {
 	if qemuSilent {
 		tried = "QEMU does not respond, so the VM cannot be reset"
 	}
-	return repair{blocked: blocker.Refused(fmt.Sprintf("%s\n%s; it is not recreated automatically, because %s", c.Text(p.Now), tried, keeps)).With(
+	return repair{blocked: blocker.Refused(tried+"; it is not recreated automatically, because "+keeps).Below(c.Text(p.Now)).With(
 		remediation.Restart.To("to stop and start it", g.Name), remediation.Recreate.To("to recreate it with a new system disk", g.Name))}
 }
 

@@ -170,7 +170,7 @@ func checkUndoMounts(p *planner, g *assess.Guest, back *assess.KeptDisk) (warnin
 		purpose = "to accept the risk"
 	}
 	anyway := withDestroyFlags(remediation.Undo.To("", g.Name), purpose+" (no disk is deleted)", g.Name)
-	return warning, blocker.Refused(differences+"\napplications could start with outdated files and write to them").With(ToRead(back), anyway)
+	return warning, blocker.Refused("applications could start with outdated files and write to them").Below(differences).With(ToRead(back), anyway)
 }
 
 // mountDifferences describes each mount in which an old system disk is not known to be as the Spec says.

@@ -124,6 +124,8 @@ const (
 	Cause_CAUSE_RESTORED Cause = 780
 	// The note says how to restore lost volumes. People read it before the guest's other notes.
 	Cause_CAUSE_HAS_BACKUP Cause = 781
+	// The cluster cannot go to the version of k3s that the Spec sets.
+	Cause_CAUSE_VERSION_REFUSED Cause = 810
 )
 
 // Enum value maps for Cause.
@@ -149,6 +151,7 @@ var (
 		760: "CAUSE_NO_ANSWER",
 		780: "CAUSE_RESTORED",
 		781: "CAUSE_HAS_BACKUP",
+		810: "CAUSE_VERSION_REFUSED",
 	}
 	Cause_value = map[string]int32{
 		"CAUSE_UNSPECIFIED":          0,
@@ -171,6 +174,7 @@ var (
 		"CAUSE_NO_ANSWER":            760,
 		"CAUSE_RESTORED":             780,
 		"CAUSE_HAS_BACKUP":           781,
+		"CAUSE_VERSION_REFUSED":      810,
 	}
 )
 
@@ -279,7 +283,7 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x11TRUTH_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tTRUTH_YES\x10\x01\x12\f\n" +
 	"\bTRUTH_NO\x10\x02\x12\x11\n" +
-	"\rTRUTH_UNKNOWN\x10\x03*\xdd\x03\n" +
+	"\rTRUTH_UNKNOWN\x10\x03*\xf9\x03\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vCAUSE_OTHER\x10\x01\x12\x1b\n" +
@@ -301,7 +305,8 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x17CAUSE_SNAPSHOT_UNUSABLE\x10\xee\x05\x12\x14\n" +
 	"\x0fCAUSE_NO_ANSWER\x10\xf8\x05\x12\x13\n" +
 	"\x0eCAUSE_RESTORED\x10\x8c\x06\x12\x15\n" +
-	"\x10CAUSE_HAS_BACKUP\x10\x8d\x06B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x10CAUSE_HAS_BACKUP\x10\x8d\x06\x12\x1a\n" +
+	"\x15CAUSE_VERSION_REFUSED\x10\xaa\x06B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_fact_proto_rawDescOnce sync.Once

@@ -105,8 +105,8 @@ func (c *State) CheckConversion(server string, look *homelabv1.K3SLook) {
 	}
 
 	c.datastoreOn = Answer{Who: server, Look: look}
-	c.FailedConversion = blocker.Refused("the conversion from SQLite did not finish, so the etcd of " + server + " may lack Kubernetes objects\n" +
-		"they are still in " + k3s.SQLite + ", and in the copy db-TIME that homelab's command makes beside the folder db").With(
+	failure := "the conversion from SQLite did not finish, so the etcd of " + server + " may lack Kubernetes objects"
+	c.FailedConversion = blocker.Refused("they are still in " + k3s.SQLite + ", and in the copy db-TIME that homelab's command makes beside the folder db").Below(failure).With(
 		c.scriptFixWithRestart("to go back to SQLite, remove cluster-init if you set it yourself", k3s.UndoConversion))
 }
 
