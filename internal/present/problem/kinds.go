@@ -471,7 +471,7 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: PodReleased, Check: CheckCluster, Severity: Warning, Delay: shortly,
-		Meaning: "A drain has [detached a pod](workloads.md#one-replica) from its Deployment, and has not deleted the pod yet",
+		Meaning: "A drain has [detached a pod](workloads.md#stateless-applications) from its Deployment, and has not deleted the pod yet",
 		WayOut:  "`hlctl apply`, once the replacement pod is Ready",
 	},
 	{
@@ -486,7 +486,7 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: VolumeMissing, Check: CheckCluster, Severity: Warning, Delay: shortly,
-		Meaning: "The node or the folder of a [local volume](recovery.md#volumes-of-pods) no longer exists, so pods cannot use its PersistentVolumeClaim",
+		Meaning: "The node or the folder of a [local volume](recovery.md#persistent-volumes) no longer exists, so pods cannot use its PersistentVolumeClaim",
 		WayOut:  "`hlctl guests undo NAME` while the old disk is retained. Otherwise [restore a backup](volumes.md#restore-a-volume), or delete the claim",
 	},
 	{
