@@ -486,8 +486,8 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: VolumeMissing, Check: CheckCluster, Severity: Warning, Delay: shortly,
-		Meaning: "The node or the folder of a [local volume](recovery.md#persistent-volumes) no longer exists, so pods cannot use its PersistentVolumeClaim",
-		WayOut:  "`hlctl guests undo NAME` while the old disk is retained. Otherwise [restore a backup](volumes.md#restore-a-volume), or delete the claim",
+		Meaning: "The node or the folder of a [local volume](../guide/volumes.md#volumes-after-a-cluster-restore) no longer exists, so pods cannot use its PersistentVolumeClaim",
+		WayOut:  "`hlctl guests undo NAME` while the old disk is retained. Otherwise [restore a backup](../guide/volumes.md#restore-a-volume), or delete the claim",
 	},
 	{
 		Kind: VolumeUnclaimed, Check: CheckCluster, Severity: Info,
@@ -496,12 +496,12 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: VolumesNotCovered, Check: CheckVolumes, Severity: Info,
-		Meaning: "Some [persistent volumes](volumes.md) are in no Proxmox backup, only in one on their own host, or could not be checked. Reported only by `doctor`",
+		Meaning: "Some [persistent volumes](../guide/volumes.md) are in no Proxmox backup, only in one on their own host, or could not be checked. Reported only by `doctor`",
 		WayOut:  "add a backup job in Proxmox, unless a tool such as Velero or VolSync covers the volumes",
 	},
 	{
 		Kind: VMBackupsStopped, Check: CheckVolumes, Severity: Warning,
-		Meaning: "A guest's volumes were backed up regularly, and [those backups have stopped](volumes.md#backups-that-have-stopped)",
+		Meaning: "A guest's volumes were backed up regularly, and [those backups have stopped](../guide/volumes.md#backups-that-have-stopped)",
 		WayOut:  "repair the job in Proxmox, then run `hlctl volumes`",
 	},
 }
