@@ -46,7 +46,7 @@ func (l *lab) awaitOnline(hosts ...string) {
 	}
 }
 
-// The rows of docs/reference/recovery.md about laptop, controller and addresses, one after the other.
+// The rows of docs/guide/recovery.md about laptop, controller and addresses, one after the other.
 func TestRecoverReplacesALostController(t *testing.T) {
 	runInParallel(t)
 	l := newLab(t, options{more: realNodeGrace})
