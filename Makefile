@@ -95,7 +95,7 @@ web-assets:
 	echo '$(IDIOMORPH_SHA256)  '"$$dir"/package/dist/idiomorph.min.js | sha256sum --check --quiet && \
 	cp "$$dir"/package/dist/idiomorph.min.js internal/present/web/static/idiomorph.js
 
-# The pictures of docs/reference/dashboard.md, from a lab. Needs Chromium.
+# The pictures of docs/reference/monitoring.md, from a lab. Needs Chromium.
 screenshots: build
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && mkdir -p docs/images && \
 	SCREENSHOTS="$$dir" go test -tags grpcnotrace,e2e -count 1 -run '^TestDashboardFollows' ./test/e2e && \

@@ -94,7 +94,7 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: CertificateExpires, Check: CheckCertificates, Topic: TopicCertificate, Severity: Warning,
-		Meaning: "A [certificate](certificates.md) is overdue for renewal. Critical once it has expired",
+		Meaning: "A [certificate](../guide/access.md#expiry-and-revocation) is overdue for renewal. Critical once it has expired",
 		WayOut:  "`hlctl trust renew`, `hlctl trust add NAME` or `hlctl trust rotate-ca`, as the message says. For a host agent or a controller, check its log",
 	},
 	{
@@ -130,12 +130,12 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: AgentExpired, Check: CheckHosts, Topic: TopicHost, Severity: Critical, Delay: shortly,
-		Meaning: "The host agent's [certificate](certificates.md) has expired and was not renewed",
+		Meaning: "The host agent's [certificate](../guide/access.md#expiry-and-revocation) has expired and was not renewed",
 		WayOut:  "check the clocks and port 8402 of the controller. If that does not help, run `hlctl hosts add root@ADDRESS --replace`",
 	},
 	{
 		Kind: AgentOtherRoot, Check: CheckHosts, Topic: TopicHost, Severity: Critical, Delay: shortly,
-		Meaning: "The host agent has not received the [new root certificate](certificates.md#replace-the-root-certificate)",
+		Meaning: "The host agent has not received the [new root certificate](../guide/access.md#replace-the-root-certificate)",
 		WayOut:  "`hlctl hosts add root@ADDRESS --replace`",
 	},
 	{
