@@ -11,7 +11,7 @@
 // The plan carries each guest's decision, and each note its fixes. An Adviser chooses those for the problems of a status.
 //
 // All of it is pure: it asks no host, reads no file, and takes the time as an argument. The same input gives the
-// same plan, in whatever order it was observed. docs/reference/guarantees.md lists the rules for users.
+// same plan, in whatever order it was observed. docs/reference/safety-checks.md lists the rules for users.
 package plan
 
 import (

@@ -50,10 +50,10 @@ func TestAllWorkOfHealCountsAsARepair(t *testing.T) {
 	}
 }
 
-var update = flag.Bool("update", false, "rewrite the table in docs/reference/safety.md")
+var update = flag.Bool("update", false, "rewrite the table in docs/reference/safety-checks.md")
 
 func TestReferenceShowsTheSafetyPolicy(t *testing.T) {
-	const file = "../../../docs/reference/safety.md"
+	const file = "../../../docs/reference/safety-checks.md"
 	columns := [requestKinds]string{
 		namedGuest: "named guest", sweptGuest: "included guest", inWindow: "window", forRepair: "repair",
 		hostDrain: "host drain", hostReboot: "host reboot", emergencyExit: "emergency exit",

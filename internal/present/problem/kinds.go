@@ -213,7 +213,7 @@ var Kinds = []KindInfo{
 	{
 		Kind: GuestStopped, Check: CheckGuests, Topic: TopicGuest, Severity: Critical,
 		Meaning: "The VM crashed, or was stopped in Proxmox. Expected after `hlctl guests stop`",
-		WayOut:  "`hlctl guests start NAME` starts the existing VM. `hlctl apply` follows the guest's [`onUnhealthy` policy](guarantees.md#what-happens-to-an-unhealthy-guest)",
+		WayOut:  "`hlctl guests start NAME` starts the existing VM. `hlctl apply` follows the guest's [`onUnhealthy` policy](repair.md#repair-policies)",
 	},
 	{
 		Kind: GuestPaused, Check: CheckGuests, Topic: TopicGuest, Severity: Critical,
