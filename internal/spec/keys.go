@@ -65,7 +65,7 @@ var Keys = []Key{
 	},
 	{
 		Path: "updates", Form: section,
-		What: "[automatic package updates](maintenance.md#maintenance-window) for guests",
+		What: "[automatic package updates](os-updates.md#maintenance-window) for guests",
 	},
 	{
 		Path: "updates.window", Form: textForm("days, time and time zone", window.Example, nil).required(),
@@ -444,7 +444,7 @@ var Keys = []Key{
 	},
 	{
 		Path: "k3s.verify", Form: textForm("command", "k3s kubectl get --raw /readyz", nil).list(),
-		What:   "health checks: commands that must succeed on a server, [before and after](maintenance.md#health-checks-in-a-rolling-update) a working node is interrupted",
+		What:   "health checks: commands that must succeed on a server, [before and after](workloads.md#health-checks-in-a-rolling-update) a working node is interrupted",
 		Change: Live,
 	},
 	{Path: "k3s.existing", Form: section, What: "joins the guests to a cluster that homelab did not create"},

@@ -69,7 +69,7 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: WindowStopped, Check: CheckChanges, Severity: Warning, Delay: WithItsRun,
-		Meaning: "An update in the [maintenance window](maintenance.md#maintenance-window) has failed, so automatic updates are suspended",
+		Meaning: "An update in the [maintenance window](os-updates.md#maintenance-window) has failed, so automatic updates are suspended",
 		WayOut:  "find the cause with `hlctl runs show RUN`, fix it, then run `hlctl update`",
 	},
 	{
@@ -330,7 +330,7 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: VerifyFailed, Check: CheckGuests, Severity: Warning,
-		Meaning: "A `verify` or `k3s.verify` command has failed, so [no other guest is interrupted](maintenance.md#health-checks-in-a-rolling-update)",
+		Meaning: "A `verify` or `k3s.verify` command has failed, so [no other guest is interrupted](workloads.md#health-checks-in-a-rolling-update)",
 		WayOut:  "fix the cause or the Spec, then run `hlctl apply`",
 	},
 	{
@@ -340,12 +340,12 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: UpdateFailed, Check: CheckGuests, Severity: Warning, Delay: shortly,
-		Meaning: "The update of a guest or a host did not finish, or left the machine unhealthy. In the second case, [those package versions are blocked](maintenance.md#a-failed-update) on other machines",
+		Meaning: "The update of a guest or a host did not finish, or left the machine unhealthy. In the second case, [those package versions are blocked](os-updates.md#a-failed-update) on other machines",
 		WayOut:  "repair the machine, then run `hlctl update NAME`",
 	},
 	{
 		Kind: UpdateLeftOut, Check: CheckGuests, Severity: Warning,
-		Meaning: "The guest was not updated in the last three [maintenance windows](maintenance.md#maintenance-window)",
+		Meaning: "The guest was not updated in the last three [maintenance windows](os-updates.md#maintenance-window)",
 		WayOut:  "fix the cause, then run `hlctl update GUEST`",
 	},
 	{
