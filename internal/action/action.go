@@ -48,7 +48,7 @@ const (
 	MayStop
 	// MayTakeAway checks that the guest can still be recreated or deleted.
 	MayTakeAway
-	// MayDestroy is like MayTakeAway, but accepts a VM that is already gone.
+	// MayDestroy is like MayRecreateOrDelete, but accepts a VM that is already gone.
 	MayDestroy
 	// MayLeave checks that the cluster keeps its quorum without the guest.
 	MayLeave
@@ -108,7 +108,7 @@ type Info struct {
 	NeedsHolder bool
 	// OnlyWaits marks actions that wait and change nothing.
 	OnlyWaits bool
-	// Limit is the step's time limit. ExtraTime, if set, is added to it.
+	// Timeout is the step's timeout. ExtraTime, if set, is added to it.
 	Limit     time.Duration
 	ExtraTime func(req *agentv1.RunRequest) time.Duration
 }
@@ -116,7 +116,7 @@ type Info struct {
 // Needless is the note of the event for a step that is skipped, because its guest does not restart after all.
 const Needless = "needless"
 
-// NotDownloaded is the reason of a fetch about which there is nothing else to say.
+// NotDownloaded is the default reason of a fetch step.
 const NotDownloaded = "the image is not downloaded yet"
 
 // Slack is the time that a step gets on top of its own waits: for connecting, a final check,
@@ -346,13 +346,13 @@ var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_REMOVE_KERNELS, homelabv1.Action_ACTION_HOST_REMOVE_KERNELS,
 }
 
-// EndPodsLimit is how long all pods of a node may take to end without a drain.
+// StopPodsTimeout is how long all pods of a node may take to stop without a drain.
 const EndPodsLimit = 30 * time.Minute
 
 // WebhookLimit is how long a step waits for an admission webhook whose pods are down.
 const WebhookLimit = 3 * time.Minute
 
-// lockTimeout is the time limit for quick steps that may have to wait for a Proxmox lock.
+// lockTimeout is the timeout of quick steps that may have to wait for a Proxmox lock.
 const lockTimeout = 15 * time.Minute
 
 const (
@@ -442,7 +442,7 @@ func (i Info) ColumnPhase() string {
 	return i.Phase
 }
 
-// weights has the place of each action in ByWeight, counted from its end.
+// weights has the position of each action in ByWeight, counted from the end.
 var weights = func() map[homelabv1.Action]int {
 	all := map[homelabv1.Action]int{}
 	for i, a := range ByWeight {
@@ -451,8 +451,8 @@ var weights = func() map[homelabv1.Action]int {
 	return all
 }()
 
-// Leading returns the action that describes a guest best: that of a step, or else soFar. Any other step says more than one
-// that only changes settings.
+// MostSignificant returns the action that describes a guest best: the step's action, or else soFar. A step that only changes
+// settings ranks below all other steps.
 func Leading(soFar homelabv1.Action, s *homelabv1.Step) homelabv1.Action {
 	switch next := s.GetAction(); {
 	case OnlySets(s):

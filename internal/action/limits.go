@@ -38,8 +38,8 @@ func shutdownTimeout(req *agentv1.RunRequest) time.Duration {
 	return max(ShutdownLimit(req.GetWant().GetHardware().GetStartup()), unannouncedShutdown)
 }
 
-// Deadline returns a step's time limit. An agent runs a step without its caller's deadline, so this
-// limit ends a step that nothing else ends.
+// StepTimeout returns a step's timeout. An agent runs a step without its caller's deadline, so this
+// timeout cancels a step that would otherwise never finish.
 func Deadline(req *agentv1.RunRequest) time.Duration {
 	i := Of(req.GetStep().GetAction())
 	if i.ExtraTime != nil {
@@ -68,8 +68,8 @@ func DrainTimeout(req *agentv1.RunRequest) time.Duration {
 	return orDefault(req.GetDrainTimeout().AsDuration(), DefaultDrain)
 }
 
-// drainTimeout returns how long all waits of a drain may take: for the replicas that go ahead, for the other pods, for their
-// replacements, and for the pods that cannot move. All but the third can get extra time.
+// drainStepTimeout returns how long all waits of a drain may take: for the replicas that are evicted first, for the other pods, for
+// their replacements, and for the pods that cannot move. All but the third can get extra time.
 func drainTimeout(req *agentv1.RunRequest) time.Duration {
 	return 2*DrainTimeout(req) + 2*req.GetWorkloadTimeout().AsDuration() + 3*req.GetExtraTime().AsDuration()
 }

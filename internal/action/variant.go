@@ -14,7 +14,7 @@ type Variant int
 const (
 	Plain             Variant = iota
 	RenameVM                  // adopt: gives a guest's VM the guest's new name
-	RenamePlaceholder         // adopt: does the same for a VM that keeps disks of the guest
+	RenamePlaceholder         // adopt: does the same for a placeholder VM of the guest
 	TakeBack                  // adopt: restores the access to a VM that is ours already
 	RetainSystemDisk          // save, detach, destroy: moves the system disk to a placeholder VM
 	RestoreSystemDisk         // attach: brings a retained system disk back

@@ -12,7 +12,7 @@ import (
 // Agent is a Source behind a host's agent. Its calls need a controller's certificate.
 type Agent struct {
 	Client agentv1.AgentServiceClient
-	// Place is an off-site place that the agent reaches, or nil for its state folder.
+	// Destination is an off-site destination that the agent can reach, or nil for the agent's state folder.
 	Place *homelabv1.BackupPlace
 }
 
@@ -37,7 +37,7 @@ func (a Agent) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	return rpc.ReadChunks(stream.Recv, cancel), nil
 }
 
-// Keep makes the agent call the function Keep for its place.
+// Store makes the agent call the function Store for its destination.
 func (a Agent) Keep(ctx context.Context, f File, from io.Reader, keep int) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -111,7 +111,7 @@ func TestBackupContainsASnapshotOfEachCluster(t *testing.T) {
 	}
 }
 
-// People keep backups for years, so never write this file again.
+// Users keep backups for years, so never regenerate the test's file.
 func TestBackupOfVersion1StillOpens(t *testing.T) {
 	file, err := os.ReadFile("testdata/version-1.age")
 	must(t, err)
@@ -178,7 +178,7 @@ func keep(ctx context.Context, p Place, name string, n int) error {
 	return Keep(ctx, p, File{name, int64(len(name))}, strings.NewReader(name), n)
 }
 
-// testPlace is the contract of all places.
+// testDestination tests the contract of all destinations.
 func testPlace(t *testing.T, p Place) {
 	t.Helper()
 	ctx := t.Context()
@@ -224,7 +224,7 @@ func TestFolderKeepsNewestBackupsAndOtherFiles(t *testing.T) {
 	}
 }
 
-// rotting returns other bytes than it was given.
+// corruptingFolder returns other bytes than those that it stored.
 type rotting struct{ Folder }
 
 func (rotting) Get(context.Context, string) (io.ReadCloser, error) {

@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/textfile"
 )
 
-// Credentials open a bucket.
+// Credentials give access to a bucket.
 type Credentials struct {
 	keyID, secret string
 	region        string

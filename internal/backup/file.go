@@ -1,8 +1,8 @@
-// Package backup reads and writes backups of a fleet, and the places that keep them: folders, S3 and agents.
+// Package backup reads and writes backups of a fleet, and implements their destinations: folders, S3 and agents.
 //
 // A backup is a tar archive inside an age file. Its X25519 identity is derived from the fleet key, and the recipient
-// is stored nowhere. So only a holder of the fleet key can read a backup, or write one that Read accepts. Package
-// controller/backups decides when one is written, and where it goes.
+// is stored nowhere. So the fleet key is needed to read a backup, or to write one that Read accepts. Package
+// controller/backups decides when a backup is written, and where it goes.
 package backup
 
 import (
@@ -114,7 +114,7 @@ type Spec struct {
 	Text []byte `json:"text"`
 }
 
-// head is the first entry.
+// header is the first entry of the archive.
 type head struct {
 	Contents
 	snapshotHead

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/sys/durable"
 )
 
-// Folder is a Place in the folder with that path. Put needs the folder to exist. Until then, List returns nothing.
+// Folder is a Destination in the folder with that path. Put needs the folder to exist. Until then, List returns nothing.
 type Folder string
 
 // List implements Source.
@@ -42,7 +42,7 @@ func (d Folder) Get(_ context.Context, name string) (io.ReadCloser, error) {
 	return os.OpenInRoot(string(d), name)
 }
 
-// Put implements Place.
+// Put implements Destination.
 func (d Folder) Put(_ context.Context, f File, from io.Reader) error {
 	return d.Create(f.Name, func(w io.Writer) error {
 		n, err := io.Copy(w, from)
@@ -78,7 +78,7 @@ func (d Folder) Create(name string, write func(io.Writer) error) error {
 	return durable.WriteFrom(filepath.Join(string(d), name), partial, write)
 }
 
-// Delete implements Place.
+// Delete implements Destination.
 func (d Folder) Delete(_ context.Context, name string) error {
 	if err := checkName(name); err != nil {
 		return err

@@ -47,7 +47,7 @@ func ParseName(file string) (Name, bool) {
 	return Name{Fleet: found[1], At: at, Series: found[3]}, err == nil
 }
 
-// File is a backup in a place.
+// File is a backup at a destination.
 type File struct {
 	// Name is the file name.
 	Name  string

@@ -25,7 +25,7 @@ type Source interface {
 	Get(ctx context.Context, name string) (io.ReadCloser, error)
 }
 
-// Place keeps backups. Put and Delete return ErrInvalid for a name that is not a backup's.
+// Destination stores backups. Put and Delete return ErrInvalid for a name that is not a backup's.
 type Place interface {
 	Source
 	// Put stores a file of exactly f.Bytes, and replaces one of the same name. An incomplete file is never listed.
@@ -34,7 +34,7 @@ type Place interface {
 	Delete(ctx context.Context, name string) error
 }
 
-// errAppendOnly is the answer of Delete where the owner of a bucket forbids it, as a guard against ransomware.
+// errAppendOnly is returned by Delete if the bucket's owner forbids deletion, as a guard against ransomware.
 var errAppendOnly = errors.New("the access key has no permission to delete")
 
 func checkName(name string) error {
@@ -44,7 +44,7 @@ func checkName(name string) error {
 	return nil
 }
 
-// Keep stores a backup, reads it back, and only then calls Prune. It deletes a copy that reads back differently.
+// Store writes a backup, reads it back, and only then calls Prune. It deletes a copy that reads back differently.
 func Keep(ctx context.Context, p Place, f File, from io.Reader, keep int) error {
 	sent := sha256.New()
 	got := sha256.New()
@@ -61,7 +61,7 @@ func Keep(ctx context.Context, p Place, f File, from io.Reader, keep int) error 
 		return fmt.Errorf("the copy cannot be read back: %w", err)
 	}
 	if !bytes.Equal(sent.Sum(nil), got.Sum(nil)) {
-		_ = p.Delete(ctx, f.Name) // if it stays, Read refuses it
+		_ = p.Delete(ctx, f.Name) // if the file remains, Read refuses it
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the copy differs from the backup when it is read back")
 	}
 
@@ -69,7 +69,7 @@ func Keep(ctx context.Context, p Place, f File, from io.Reader, keep int) error 
 }
 
 // Prune deletes the backups that have expired now that latest is stored. It never deletes latest, or a file of
-// another series. It begins with the oldest, and ends without an error where a bucket forbids it.
+// another series. It begins with the oldest, and stops without an error if a bucket forbids deletion.
 func Prune(ctx context.Context, p Place, latest string, keep int) error {
 	name, _ := ParseName(latest)
 	files, err := p.List(ctx)

@@ -25,13 +25,13 @@ const (
 	abortTimeout = 10 * time.Second
 )
 
-// bucket is a Place in S3.
+// bucket is a Destination in S3.
 type bucket struct {
 	client       *minio.Client
 	name, prefix string
 }
 
-// NewS3 returns the Place at the URL of a bucket. It uses no other server and no other credentials: not those of the
+// NewS3 returns the Destination at the URL of a bucket. It uses no other server and no other credentials: not those of the
 // environment, and no metadata service. It never creates the bucket.
 func NewS3(address string, c Credentials) (Place, error) {
 	a, err := parseS3Address(address)
@@ -43,7 +43,7 @@ func NewS3(address string, c Credentials) (Place, error) {
 	if err != nil {
 		return nil, err
 	}
-	transport.DisableKeepAlives = true // a Place has no Close
+	transport.DisableKeepAlives = true // a Destination has no Close
 	if a.secure && c.caBundle != "" {
 		if transport.TLSClientConfig.RootCAs, err = c.rootCAs(); err != nil {
 			return nil, err
@@ -88,7 +88,7 @@ func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	return body, s3Error(err)
 }
 
-// Put sends Content-MD5, without which a bucket with Object Lock takes nothing.
+// Put sends Content-MD5, without which a bucket with Object Lock refuses uploads.
 func (b *bucket) Put(ctx context.Context, f File, from io.Reader) error {
 	if err := checkName(f.Name); err != nil {
 		return err
@@ -116,7 +116,7 @@ func (b *bucket) Delete(ctx context.Context, name string) error {
 
 const regionAdvice = "; name the bucket's region in the credentials file: AWS_REGION=..."
 
-// s3Advice has the fix for the answers that a setting causes.
+// s3Advice has the fix for each S3 error that a wrong setting causes.
 var s3Advice = map[string]string{
 	minio.AuthorizationHeaderMalformed: regionAdvice,
 	minio.InvalidRegion:                regionAdvice,

@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// s3Address is the URL of a bucket, taken apart.
+// s3Address is the parsed URL of a bucket.
 type s3Address struct {
 	secure         bool
 	server, bucket string

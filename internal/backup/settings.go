@@ -75,7 +75,7 @@ type Web struct {
 	URL     string `json:"url" yaml:"url,omitempty"`
 }
 
-// On returns the sections that switch something on.
+// Enabled returns the sections that enable a feature.
 func (s *Sections) On() (on []Section) {
 	if n := s.Notify; n != nil && len(n.URLs)+len(n.URLFiles)+len(n.Heartbeat)+len(n.HeartbeatFile) > 0 {
 		on = append(on, SectionNotify)
@@ -92,7 +92,7 @@ func (s *Sections) On() (on []Section) {
 	return on
 }
 
-// Take sets a section to that of others.
+// CopySection copies one section from others.
 func (s *Sections) Take(section Section, others Sections) {
 	switch section {
 	case SectionNotify:
@@ -106,7 +106,7 @@ func (s *Sections) Take(section Section, others Sections) {
 	}
 }
 
-// Paths returns the values that name a file in a section that is on, by a name for that file.
+// Paths returns the file paths in an enabled section, keyed by a name for each file.
 func (s *Sections) Paths(section Section) map[string]*string {
 	paths := map[string]*string{}
 	add := func(name string, value *string) {

@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/sys/stall"
 )
 
-// Share is a Folder that may be on another machine. No access to it waits without limit.
+// Share is a Folder that may be on another machine. Every access has a timeout.
 type Share string
 
 // List implements Source.
@@ -25,7 +25,7 @@ func (d Share) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	return stall.Reader(string(d), file), nil
 }
 
-// Put implements Place. It waits until the deadline of ctx, or else for an hour.
+// Put implements Destination. It waits until the deadline of ctx, or else for an hour.
 func (d Share) Put(ctx context.Context, f File, from io.Reader) error {
 	limit := time.Hour
 	if end, ok := ctx.Deadline(); ok {
@@ -34,7 +34,7 @@ func (d Share) Put(ctx context.Context, f File, from io.Reader) error {
 	return stall.Do(string(d), limit, func() error { return Folder(d).Put(ctx, f, from) })
 }
 
-// Delete implements Place.
+// Delete implements Destination.
 func (d Share) Delete(ctx context.Context, name string) error {
 	return stall.Do(string(d), stall.LongTimeout, func() error { return Folder(d).Delete(ctx, name) })
 }

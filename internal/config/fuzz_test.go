@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// FuzzParse: a file is read, or its faults are told with their lines; never both
-// nothing and wrong.
+// FuzzParse checks that a file either parses, or has its errors reported with their lines.
 func FuzzParse(f *testing.F) {
 	for _, text := range []string{
 		"", "name: pve1\nadvertise: 10.0.0.7\n", "name: [a\n", "a: &a [*a, *a]\n", "name: x\n---\nname: y\n", "unknown: 1\n", "port: 99999\nseeds: [x, 10.0.0.1:1]\n",

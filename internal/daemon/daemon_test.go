@@ -61,8 +61,7 @@ func unusable(context.Context, string, *slog.Logger) error {
 	return errdefs.Errorf(errdefs.ErrInvalid, "/etc/homelab/x.crt does not exist")
 }
 
-// runAgain runs one test of this binary in a process of its own, with HL_X set, and
-// gives its exit code.
+// runInSubprocess runs one test of this binary in a new process, with HL_X set, and returns the exit code.
 func runAgain(t *testing.T, name string) int {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run", "^"+name+"$")

@@ -64,7 +64,7 @@ func TestStartReasonNamesHowTheLastProcessEnded(t *testing.T) {
 
 	wantReason(RecordStart(dir, log), "first start")
 
-	second := RecordStart(dir, log) // the first one never ended
+	second := RecordStart(dir, log) // the first process recorded no exit
 	wantReason(second, "ended unexpectedly")
 
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -76,7 +76,7 @@ func TestStartReasonNamesHowTheLastProcessEnded(t *testing.T) {
 	third.RecordExit(t.Context(), errors.New("the disk is full"))
 	wantReason(RecordStart(dir, log), "the disk is full")
 
-	// What cannot be read or written down ends nobody.
+	// A file that cannot be read or written does not stop the daemon.
 	if err := os.WriteFile(filepath.Join(dir, lifeFile), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}

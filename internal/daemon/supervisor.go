@@ -27,8 +27,7 @@ func SystemdSupervisor(log *slog.Logger) *Supervisor {
 	})
 }
 
-// NewSupervisor returns a Supervisor that passes sd_notify(3) messages to tell. patience is the
-// watchdog timeout; 0 disables the watchdog.
+// NewSupervisor returns a Supervisor that passes sd_notify(3) messages to send. A watchdogTimeout of 0 disables the watchdog.
 func NewSupervisor(patience time.Duration, tell func(state string)) *Supervisor {
 	return &Supervisor{send: tell, interval: patience / 2}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/daemon"
 )
 
-// fakeSystemd listens as the service manager does, and gives what it is told.
+// fakeSystemd listens as the service manager does, and returns a function that reads the next notification.
 func fakeSystemd(t *testing.T) (hears func() string) {
 	t.Helper()
 	socket := filepath.Join(t.TempDir(), "notify")
@@ -105,8 +105,7 @@ func TestLogSaysWhyDaemonStopped(t *testing.T) {
 	}
 }
 
-// What a daemon was started with and cannot use does not mend itself: systemd is not
-// to try again and again.
+// An unusable configuration does not fix itself, so systemd must not keep restarting the daemon.
 func TestAnUnusableConfigurationHasAnExitCodeOfItsOwn(t *testing.T) {
 	if os.Getenv("HL_X") != "" {
 		cmd := daemon.Command("hl-x", "An example", "x.yaml", unusable)

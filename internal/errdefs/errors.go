@@ -69,8 +69,8 @@ type unknownError struct{ error }
 
 func (e unknownError) Unwrap() error { return e.error }
 
-// Unknownf returns an ErrUnavailable for a question that got no answer, as after a timeout or a lost connection. A run
-// asks again for wait.Patience, and rolls nothing back meanwhile. A refused connection or an exit code is an answer.
+// Unknownf returns an ErrUnavailable for a request that got no answer, as after a timeout or a lost connection. A run
+// retries for wait.UnreachableTimeout, and rolls nothing back meanwhile. A refused connection or an exit code is an answer.
 func Unknownf(format string, args ...any) error {
 	return unknownError{Errorf(ErrUnavailable, format, args...)}
 }

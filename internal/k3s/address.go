@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Uses returns the addresses in a node's config.yaml: the node's own (node-ip), and that of the
-// server it joined through. A missing or invalid address is empty. Uses scans lines instead of
+// ConfigAddresses returns the addresses in a node's config.yaml: the node's own (node-ip), and that of the
+// server it joined through. A missing or invalid address is empty. The function scans lines instead of
 // parsing YAML, which is much slower, because a plan calls it for every guest.
 func Uses(config string) (own []string, server string) {
 	for line := range strings.Lines(config) {

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// TestAddressScriptRewritesNodeIPAndServer runs the very script, with a file of its own.
+// TestAddressScriptRewritesNodeIPAndServer runs the real script on a temporary file.
 func TestAddressScriptRewritesNodeIPAndServer(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.yaml")
 	text := "disable:\n- servicelb\nnode-ip: 192.0.2.11,2001:db8::11\nnode-name: k3s-1\nserver: \"https://192.0.2.12:6443\"\n"

@@ -7,14 +7,14 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
-// A k3s agent always logs in as the user node. A server with the setting agent-token accepts only that password for it, and
-// any other server only that of the server token.
+// A worker always logs in as the user node. A server with the setting agent-token accepts only that password for this user. Any
+// other server accepts only the password of the server token.
 const agentUser = "node"
 
-// agentTokenPath is a server's file with the token for agents. By default it is a link to ServerToken.
+// agentTokenPath is a server's file with the token for workers. By default it is a link to ServerToken.
 const agentTokenPath = "/var/lib/rancher/k3s/server/agent-token"
 
-// AgentTokenScript prints the token that a server wants from agents, or nothing if its k3s is too old for that file.
+// AgentTokenScript prints the token that a server requires from workers, or nothing if its k3s is too old for that file.
 const AgentTokenScript = "[ ! -e " + agentTokenPath + " ] || cat " + agentTokenPath
 
 // SavedAgentTokenScript is AgentTokenScript for the newest complete data in OldServerDir and its numbered predecessors. It
@@ -24,8 +24,8 @@ var SavedAgentTokenScript = sh.WithArgs(savedAgentTokenSh, OldServerDir)
 //go:embed scripts/saved-agent-token.sh
 var savedAgentTokenSh string
 
-// Tokens are what a cluster wants from joining servers and agents. If it has no agent token, Agent is a server token. Agent is
-// zero if it is unknown, as from an older host agent.
+// Tokens are the join tokens of a cluster for servers and workers. If the cluster has no agent token, Agent is a server token.
+// Agent is zero if it is unknown, as from an older host agent.
 type Tokens struct{ Server, Agent Secret }
 
 // TokenMessage is a message of the protocol that has both tokens.

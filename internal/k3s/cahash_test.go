@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// newAuthority makes a CA, below another one unless over is nil.
+// newAuthority creates a CA that parent signs, or a root CA if parent is nil.
 func newAuthority(t *testing.T, name string, over *x509.Certificate, overKey *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -25,7 +25,7 @@ type Config struct {
 	Servers  []netip.Addr
 	Endpoint string
 	// User is the Spec's k3s.config, with string, bool or []string values. It is merged verbatim,
-	// but an agent gets only the keys that k3s agent supports.
+	// but a worker gets only the keys that k3s agent supports.
 	User map[string]any
 	// Own are the settings that the node keeps, unless the fields above replace them; see OwnSettings.
 	Own Values
@@ -138,7 +138,7 @@ func SettingValues(value any) []string {
 	return nil
 }
 
-// OfRole returns the settings in user that apply to the role. Agents support only a subset.
+// SettingsForRole returns the settings in user that apply to the role. Workers support only a subset.
 func OfRole(r Role, user map[string]any) map[string]any {
 	if r == Server || len(user) == 0 {
 		return user

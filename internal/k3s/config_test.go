@@ -34,8 +34,7 @@ func checkGolden(t *testing.T, name, got string) {
 	}
 }
 
-// exampleConfig is the k3s.config of the example, with keys that an agent knows and
-// keys that it does not.
+// exampleConfig returns the k3s.config of the example. A worker supports only some of its keys.
 func exampleConfig() map[string]any {
 	return map[string]any{
 		"disable":               []string{"servicelb"},

@@ -28,7 +28,7 @@ func criticalValue(settings map[string]string, key string) string {
 	return strings.Join(slices.Compact(words), ",")
 }
 
-// SameInEffect reports whether a change of a critical setting only states or omits k3s's default.
+// SameInEffect reports whether a change of a critical setting only sets or omits k3s's default.
 func (s Setting) SameInEffect() bool {
 	key := strings.TrimRight(s.Key, "+")
 	return criticalValue(map[string]string{key: s.From}, key) == criticalValue(map[string]string{key: s.To}, key)

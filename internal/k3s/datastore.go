@@ -43,13 +43,13 @@ func CopySQLite(unit string) string {
 	return "cd /var/lib/rancher/k3s/server; ls db/state.db; systemctl stop " + unit + "; cp -a db db-$(date +%s)"
 }
 
-// PrepareConversion is CopySQLite, and makes the next start convert the database. k3s would prefer the etcd data of an
-// earlier attempt, so only the copy keeps that.
+// PrepareConversionCommand is like CopySQLiteCommand, and also makes the next start convert the database. k3s would prefer the etcd
+// data of an earlier attempt, so only the copy keeps that data.
 func PrepareConversion(unit string) string {
 	return CopySQLite(unit) + "; rm -rf db/etcd; mkdir -p " + ConfigPath + ".d; echo cluster-init: true >" + conversionDropIn
 }
 
-// UndoConversion is CopySQLite, and makes the next start use the database again.
+// UndoConversionCommand is like CopySQLiteCommand, and also makes the next start use the database again.
 func UndoConversion(unit string) string {
 	return CopySQLite(unit) + "; rm -rf db/etcd " + conversionDropIn
 }

@@ -16,7 +16,7 @@ import (
 // expanded. k3s has none.
 const MaxManifests = 16 << 20
 
-// ErrManifestSize means that manifests are larger than MaxManifests.
+// ErrManifestSize means that manifests are larger than MaxManifestBytes.
 var ErrManifestSize = fmt.Errorf("manifests are larger than the limit of %d MiB, with their aliases expanded", MaxManifests>>20)
 
 // Manifest is what k3s finds in one file.
@@ -32,7 +32,7 @@ type Manifest struct {
 // surrogate matches the escape with which JSON writes half of a character such as an emoji.
 var surrogate = regexp.MustCompile(`\\u[dD][89a-fA-F][0-9a-fA-F]{2}`)
 
-// isJSON decides as k3s does.
+// isJSON reports whether k3s would parse text as JSON.
 func isJSON(text string) bool { return strings.HasPrefix(strings.TrimSpace(text), "{") }
 
 // plainSlashes removes the optional escape of a slash from JSON, because the YAML parser lacks it.
@@ -88,7 +88,7 @@ func ReadManifest(text string) (Manifest, error) {
 // expansion holds the expanded size of each node with an anchor.
 type expansion map[*yaml.Node]int
 
-// sizeOf returns a node's expanded size, and how much of that comes from aliases. Both stop above MaxManifests.
+// sizeOf returns a node's expanded size, and how much of that comes from aliases. Both stop above MaxManifestBytes.
 func (e expansion) sizeOf(n *yaml.Node) (size, repeated int) {
 	const tooLarge = MaxManifests + 1
 	if n.Kind == yaml.AliasNode {

@@ -190,8 +190,8 @@ var rules = []rule{
 	},
 }
 
-// Classify diagnoses a failed join from the install script's output and the unit's journal. systemd
-// keeps restarting k3s, so Classify uses the latest start that gives a reason, and the last
+// ClassifyFailure diagnoses a failed join from the install script's output and the unit's journal. systemd
+// keeps restarting k3s, so ClassifyFailure uses the latest start that gives a reason, and the last
 // matching line in it. If no rule matches, the result is FailureOther with the last line that looks
 // like an error.
 func Classify(text string, w FailureContext) Failure {
@@ -303,7 +303,7 @@ func (f Failure) Error() string {
 	return fmt.Sprintf("%s\n  %v", text, f.Next)
 }
 
-// WaysOut implements remediation.Error.
+// Fixes implements remediation.Error.
 func (f Failure) WaysOut() []remediation.Way { return []remediation.Way{f.Next} }
 
 func (c FailureContext) fillArgs(way remediation.Way) remediation.Way {

@@ -25,7 +25,7 @@ type File struct {
 	originalText string
 }
 
-// Sum returns a short digest of what the Spec states, for detecting changes. It omits our additions, because
+// Sum returns a short digest of the content that is set in the Spec, for detecting changes. It omits our additions, because
 // they alone are no reason to restart k3s.
 func (f File) Sum() string {
 	h := sha256.New()

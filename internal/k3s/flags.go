@@ -59,7 +59,7 @@ func isRepeatable(key string) bool {
 	return flagTable[key].kind != boolFlag && flagTable[key].kind != valueFlag
 }
 
-// isForAgents reports whether a Spec can give a setting to an agent, which exits on a key that it does not know.
+// isForWorkers reports whether a Spec can give a setting to a worker, which exits on a key that it does not know.
 func isForAgents(key string) bool {
 	flag, known := flagTable[strings.TrimSuffix(key, "+")]
 	_, owned := OwnedKey(key)

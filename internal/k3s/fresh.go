@@ -67,7 +67,7 @@ func ParseProcess(out []byte) (Process, error) {
 	return l, nil
 }
 
-// KubeletConfig is the kubeconfig that lets a k3s agent read its own Node and lease.
+// KubeletConfig is the kubeconfig that lets a worker read its own Node and lease.
 const KubeletConfig = "/var/lib/rancher/k3s/agent/kubelet.kubeconfig"
 
 // LeaseScript prints the lease of the guest's own Node; see ParseLease.

@@ -14,11 +14,11 @@ import (
 
 // etcd's own alert, etcdHighFsyncDurations, fires when the 99th percentile of five minutes has been above 500 ms for ten minutes.
 const (
-	// SlowFsync is that level.
+	// SlowFsync is the threshold of that alert.
 	SlowFsync   = 500 * time.Millisecond
 	fsyncWindow = 5 * time.Minute
 	fsyncLasts  = 10 * time.Minute
-	// recoveredFsync is lower, so that a disk near the level does not flap.
+	// recoveredFsync is lower, so that a disk near the threshold does not flap.
 	recoveredFsync = SlowFsync / 2
 	// fsyncExpiry is how long a verdict is kept after the last reading. It then still explains a k3s that has died.
 	fsyncExpiry = time.Hour
@@ -26,7 +26,7 @@ const (
 
 const (
 	fsyncBucket = "etcd_disk_wal_fsync_duration_seconds_bucket{"
-	// mostBuckets and longestBound limit what a guest can claim. etcd has 15 buckets, up to 8.192 s.
+	// mostBuckets and maxBound limit what a guest can claim. etcd has 15 buckets, up to 8.192 s.
 	mostBuckets, longestBound = 64, 3600
 )
 

@@ -56,8 +56,8 @@ func TestHistogramMustBeComplete(t *testing.T) {
 	}
 }
 
-// A story has a letter for every two minutes: the writes are fast, middling (400 ms) or Slow, or etcd is idle or down. After
-// R it has Restarted, and is slow. The verdict after each is fine (.), Slow or unknown (?).
+// Each case has a letter for every two minutes: the writes are fast, middling (400 ms) or Slow, or etcd is idle or down. R means
+// that etcd has restarted, and is slow. The verdict after each letter is fine (.), Slow or unknown (?).
 func TestDiskIsSlowOnlyIfLatencyLasts(t *testing.T) {
 	for name, c := range map[string]struct{ story, want string }{
 		"it begins and ends":           {"fSSSSSSSffffffffff", "......SSSSSSSSS..."},

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// FuzzGuestTexts: a guest may say anything, and what is made of it must not do more
-// than be wrong.
+// FuzzGuestTexts checks that arbitrary output of a guest causes nothing worse than a wrong result.
 func FuzzGuestTexts(f *testing.F) {
 	for _, s := range []string{
 		"@@hl begin cloudinit\n{\"status\":\"error\",\"errors\":[\"x\"]}\n@@hl end cloudinit 1\n", "@@hl begin cloudinit\nstatus: running\n@@hl end cloudinit 0\n",
@@ -37,8 +36,8 @@ func FuzzGuestTexts(f *testing.F) {
 	})
 }
 
-// shellUnquote returns what a POSIX shell makes of one word of single quotes and escaped quotes;
-// ok is false for anything that it would look into or that is more than a word.
+// shellUnquote unquotes one word of single quotes and escaped quotes, as a POSIX shell does.
+// ok is false if the shell would expand a part of the text, or split it into several words.
 func shellUnquote(word string) (text string, ok bool) {
 	var b strings.Builder
 	for word != "" {

@@ -18,9 +18,8 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// guest runs scripts as a guest would, with commands of its own: what each
-// prints and its exit code, by its whole command line or by its name. What it
-// does not know is exit 127.
+// fakeGuest runs scripts with fake commands. commands has the output and the exit code of each command, by its
+// whole command line or by its name. An unknown command exits with 127.
 type guest struct {
 	commands map[string]reply
 	ran      []string
@@ -39,7 +38,7 @@ func (g *guest) run(t *testing.T, script string) []byte {
 	if _, err := syntax.NewParser(syntax.Variant(syntax.LangPOSIX)).Parse(strings.NewReader(script), "script"); err != nil {
 		t.Fatal(err)
 	}
-	// As bash, because the interpreter knows export only there.
+	// Parse as bash, because the interpreter supports export only there.
 	file, err := syntax.NewParser().Parse(strings.NewReader(script), "script")
 	if err != nil {
 		t.Fatal(err)

@@ -2,13 +2,13 @@ package k3s
 
 import "strings"
 
-// GuestAgentPending is a file that exists in a new guest until its guest agent is installed. It holds the error of the
+// GuestAgentPending is a file that exists in a new guest until the QEMU guest agent is installed. It holds the error of the
 // last attempt.
 const GuestAgentPending = "/var/lib/hl/guest-agent-pending"
 
 const guestAgentCheck = "[ ! -e " + GuestAgentPending + " ] || section guest-agent 5 tail -c 300 " + GuestAgentPending + "\n"
 
-// GuestAgentInstall is how far a guest is with installing its guest agent.
+// GuestAgentInstall is the state of the installation of the QEMU guest agent.
 type GuestAgentInstall struct {
 	Pending bool
 	Failure string // of the last attempt; "" if none has failed

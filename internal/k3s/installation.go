@@ -163,7 +163,7 @@ func (in *Installation) readSettings(flags Values) {
 	}
 }
 
-// readVariables turns the variables of flags into settings. The install script saves every K3S_ variable, and an agent ignores those
+// readVariables turns the variables of flags into settings. The install script saves every K3S_ variable, and a worker ignores those
 // of servers.
 func (in *Installation) readVariables() {
 	for name, value := range in.env {

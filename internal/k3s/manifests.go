@@ -94,7 +94,7 @@ const ourManifests = scriptEnv + "files=$(grep '^" + ManifestsDir + "' " + files
 // this way.
 const manifestMark = "\n@@hl file "
 
-// ManifestsScript prints the manifests that we wrote; see ParsePlaced. ManifestSumsScript prints
+// ManifestsScript prints the manifests that we wrote; see ParseDeployedManifests. ManifestSumsScript prints
 // only their checksums, as a cheap check for changes.
 var (
 	ManifestSumsScript = ourManifests + "[ -z \"$files\" ] || sha256sum $files 2>&1\nexit 0\n"
@@ -138,7 +138,7 @@ func (p Placed) Manifests() Manifests {
 }
 
 // ProtectScript sets PruneLabel on objects, and UnprotectScript removes it. Both read the output of
-// Placed.Names from standard input. Both fail if an object does not exist; see OnlyMissing.
+// DeployedManifests.Names from standard input. Both fail if an object does not exist; see OnlyMissing.
 const (
 	ProtectScript   = scriptEnv + "timeout -k 1 100 k3s kubectl label -f - --overwrite " + PruneLabel + "=false\n"
 	UnprotectScript = scriptEnv + "timeout -k 1 100 k3s kubectl label -f - " + PruneLabel + "-\n"

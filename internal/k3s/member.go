@@ -19,7 +19,7 @@ const scriptEnv = "export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin
 // NodesScript lists all Nodes on a server; see ParseNodes.
 const NodesScript = scriptEnv + "timeout -k 1 8 k3s kubectl get nodes -o json --show-managed-fields --request-timeout=6s\n"
 
-// OwnNodesScript lists the Nodes that a node can see. A server sees all Nodes; an agent's kubelet
+// OwnNodesScript lists the Nodes that a node can see. A server sees all Nodes; a worker's kubelet
 // certificate allows only its own. With wait, the script first waits up to 5 s for the guest's Node
 // to become Ready. It does not wait if the Node or the API is missing.
 func OwnNodesScript(r Role, name string, wait bool) string {

@@ -44,8 +44,7 @@ secrets-encryption: true
 vpn-auth: name=tailscale,joinKey=hunter2
 flannel-backend: vxlan`
 
-// TestConfigSecretsStayInGuest runs the very script, with the machine's own
-// shell and a file of its own.
+// TestConfigSecretsStayInGuest runs the real script with this machine's shell, on a temporary file.
 func TestConfigSecretsStayInGuest(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.yaml")
 	if err := os.WriteFile(file, []byte(secretConfig), 0o600); err != nil {
@@ -66,7 +65,7 @@ func TestConfigSecretsStayInGuest(t *testing.T) {
 		t.Errorf("config = %+v, want %q", got, want)
 	}
 
-	// What got through all the same is not told either.
+	// readConfig also removes a secret that the script has let through.
 	got = readConfig(ParseSections([]byte("@@hl begin config\nagent-token: hunter2\na: b\n@@hl end config 0\n")))
 	if got.Value != "a: b\n" {
 		t.Errorf("config = %+v, want only the key a", got)

@@ -108,9 +108,9 @@ type insertion struct {
 	replaces     int // the bytes at that position that are removed
 }
 
-// Guarded returns the manifest with PruneLabel added to each object that holds data. k3s then never
+// GuardDataObjects returns the manifest with PruneLabel added to each object that holds data. k3s then never
 // deletes such an object, even if a server that was off deploys its older copy of the file. The
-// rest of the text is unchanged. Guarded skips objects whose labels are shared through an anchor,
+// rest of the text is unchanged. The function skips objects whose labels are shared through an anchor,
 // or are neither a mapping nor empty.
 func Guarded(text string) string {
 	if isJSON(text) {

@@ -23,7 +23,7 @@ func SecretScript(node string) string {
 	return scriptEnv + "timeout -k 1 8 k3s kubectl -n kube-system get secret " + quote(NodePasswordSecret(node)) + " -o json --ignore-not-found --request-timeout=6s\n"
 }
 
-// DeleteSecretScript deletes a Node's password Secret. It succeeds if the Secret is already gone. Its limit is above the 30 s
+// DeleteSecretScript deletes a Node's password Secret. It succeeds if the Secret is already gone. Its timeout is above the 30 s
 // that an unreachable webhook can take.
 func DeleteSecretScript(node string) string {
 	return scriptEnv + "timeout -k 1 40 k3s kubectl -n kube-system delete secret " + quote(NodePasswordSecret(node)) + " --ignore-not-found --timeout=10s\n"

@@ -20,7 +20,7 @@ func missingFileOutput(file string) string {
 	return "ls: cannot access '" + file + "': No such file or directory\n"
 }
 
-// healthyServer is a healthy server.
+// healthyServer returns a fake guest that runs a healthy k3s server.
 func healthyServer(t *testing.T) *guest {
 	return &guest{commands: map[string]reply{
 		"cat /proc/sys/kernel/hostname":   {"k3s-2\n", 0},
@@ -153,7 +153,7 @@ func TestCheckSaysWhySectionsAreMissing(t *testing.T) {
 	}
 }
 
-// Whatever is missing or fails, that and only that is unknown, with the reason.
+// Only the value whose check is missing or has failed is unknown, and it has a reason.
 func TestUnobservableValuesAreUnknown(t *testing.T) {
 	ioError := strings.Replace(gone, "member': No such file or directory", "member': Input/output error", 1)
 	for name, c := range map[string]struct {
@@ -279,7 +279,7 @@ func TestCloudInitsStateIsReadFromItsFiles(t *testing.T) {
 			status: reply{`{"v1":{"stage":"modules-final",` + final + `}}`, 0}, result: reply{noFile, 1},
 			files: image, want: known(CloudInit{Status: "running"}),
 		},
-		// As a server is after a power cut: k3s waits for the others, and cloud-init for k3s.
+		// This is a server after a power cut: k3s waits for the other servers, and cloud-init waits for k3s.
 		"waits for k3s": {
 			status: reply{`{"v1":{"stage":null,"modules-config":{"errors":[],"start":9,"finished":10},"modules-final":{"errors":[],"start":null,"finished":null}}}`, 0},
 			result: reply{noFile, 1}, files: booted,

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// What k3s v1.36.3 wrote when joins failed; some journals begin with lines of earlier
+// The inputs are the output of k3s v1.36.3 after failed joins. Some journals begin with lines of earlier
 // attempts that failed for other reasons.
 func TestClassifyExplainsRecordedJoinFailures(t *testing.T) {
 	w := FailureContext{Guest: "k3s-2", Node: "node-2", Server: "k3s-1"}
@@ -98,7 +98,7 @@ func TestNodesOfRealClustersAreParsed(t *testing.T) {
 	}
 }
 
-// The record asks cloud-init for its status. The probe reads cloud-init's files instead.
+// The recording has the output of cloud-init's status command. The probe reads cloud-init's files instead.
 func TestProbeOfRealServerIsParsed(t *testing.T) {
 	p, err := ParseProbe([]byte(readTestdata(t, "records/probe-server.txt")))
 

@@ -57,7 +57,7 @@ func matchesAny(setting string, patterns []string) bool {
 	})
 }
 
-// LabelReturns reports whether a new Node gets a label of the old one. keysSetByKubectl are the keys that somebody set with kubectl.
+// LabelReturns reports whether a new Node gets a label of the old one. byHand are the keys that somebody set with kubectl.
 func LabelReturns(label string, byHand []string) bool {
 	if matchesAny(label, ownedByKubernetes) {
 		return false

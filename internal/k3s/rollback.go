@@ -24,7 +24,7 @@ const (
 const (
 	// HasRollbackScript succeeds if rollback copies exist, which means that an update was interrupted.
 	HasRollbackScript = "test -d " + savedDir
-	// KeptVersionScript prints the version of the kept binary; see ParseVersionOutput.
+	// SavedVersionScript prints the version of the saved binary; see ParseVersionOutput.
 	KeptVersionScript = scriptEnv + "timeout -k 1 10 " + savedDir + "/k3s --version\n"
 	// DropRollbackScript removes the rollback copies. It renames the folder first, so that a half-removed
 	// set is never used.

@@ -32,7 +32,7 @@ func (f folder) put(files map[string]string) {
 	for path, text := range files {
 		err := os.RemoveAll(f.root + path)
 		if err == nil && text != "" {
-			_ = os.MkdirAll(filepath.Dir(f.root+path), 0o700) // WriteFile says so
+			_ = os.MkdirAll(filepath.Dir(f.root+path), 0o700) // WriteFile reports the error
 			err = os.WriteFile(f.root+path, []byte(text), 0o600)
 		}
 		if err != nil {
@@ -83,7 +83,7 @@ func TestRollbackRestoresEveryFile(t *testing.T) {
 	}
 }
 
-// An earlier release kept fewer files. What it did not look at is not taken for absent.
+// An earlier release saved fewer files. A file that it did not check must not count as absent.
 func TestRollbackRestoresFilesSavedByAnEarlierRelease(t *testing.T) {
 	f := folder{t, t.TempDir()}
 	f.put(map[string]string{

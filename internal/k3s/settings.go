@@ -28,7 +28,7 @@ func Settings(text string) map[string]string {
 // address.
 type KnownSettings map[string]map[string]string
 
-// Of is a cached Settings. The result is shared, and must not be modified.
+// Of is like Settings, but cached. The result is shared, and must not be modified.
 func (k KnownSettings) Of(text string) map[string]string {
 	shared := make([]byte, 0, 1024)
 	for line := range strings.Lines(text) {

@@ -8,8 +8,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
-// A kubelet can delay its guest's shutdown through logind, and end the pods by priority meanwhile. The shutdown hook
-// sets that up. It runs before each start of k3s, and not once at the join, because people can add a setting of their
+// A kubelet can delay its guest's shutdown through logind, and stop the pods by priority meanwhile. The shutdown hook
+// sets that up. It runs before each start of k3s, and not once at the join, because users can add a setting of their
 // own at any time, and the kubelet does not start with both.
 
 // The grace period that the shutdown hook sets for applications, and the sum of all.
@@ -24,10 +24,10 @@ const (
 	CriticalPriority = 2_000_000_000
 )
 
-// LongestGrace limits the grace period of a pod that an agent ends without a drain.
+// MaxGracePeriod limits the grace period of a pod that a host agent stops without a drain.
 const LongestGrace = 5 * time.Minute
 
-// RuntimeUnit runs containerd while an agent ends pods without k3s.
+// RuntimeUnit runs containerd while a host agent stops pods without k3s.
 const RuntimeUnit = "hl-containerd"
 
 // GracefulStopScript stops k3s before its guest shuts down, because a clean stop disturbs the other nodes less. It

@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// The alarms of etcd. Under AlarmNoSpace the whole cluster takes no writes, and under AlarmCorrupt no reads either.
+// The alarms of etcd. Under AlarmNoSpace the whole cluster refuses writes, and under AlarmCorrupt also reads.
 const (
 	AlarmNoSpace = "NOSPACE"
 	AlarmCorrupt = "CORRUPT"

@@ -61,7 +61,7 @@ func RemoveStateScript(r Role) string {
 	return prologue + stopUnitScript(r) + killPods + savedUnitScript(r) + sh.WithArgs(removeStateSh, strings.Join(stateFiles, " ")) + filesSection + "exit 0\n"
 }
 
-// SaveStateScript is KeepServerScript for a node that keeps its installation.
+// SaveStateScript is SaveServerDataScript for a node that keeps its installation.
 var SaveStateScript = sh.WithArgs(saveStateSh, serverState, partialServerDir) + sh.WithArgs(keepServerSh, OldServerDir, partialServerDir)
 
 // Scripts about a node whose state RemoveStateScript has removed.

@@ -20,7 +20,7 @@ func WithVolumeFolders(script string, folders []string) string {
 	return strings.TrimSuffix(script, "exit 0\n") + "section volume-folders 3 " + sh.Line(command) + "\nexit 0\n"
 }
 
-// VolumeFolders sorts the folders of volumes by what they have.
+// VolumeFolders groups the folders of volumes by their content.
 type VolumeFolders struct {
 	WithFiles, Empty, Missing []string
 	// Disks has those folders of WithFiles and Empty whose disk is proven.

@@ -80,7 +80,7 @@ func UnknownKind(stderr []byte) bool {
 // ObjectRef identifies an object of a known kind. The UID protects a replacement that has the same name.
 type ObjectRef struct{ Namespace, Name, UID string }
 
-// EvictScript evicts one pod, and does not wait for its end.
+// EvictScript evicts one pod, and does not wait for it to terminate.
 func EvictScript(p ObjectRef) string { return evictionScript(p, "") }
 
 // MayEvictScript precedes a script that must only run if the pod's budget allows an eviction.

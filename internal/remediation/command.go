@@ -37,7 +37,7 @@ const (
 	ClearOrphans Command = "orphans --delete"
 )
 
-// The commands that only show something.
+// The read-only commands.
 const (
 	Plan       Command = "plan"
 	Status     Command = "status"
@@ -97,7 +97,7 @@ var ofOneSpec = []Command{
 	ShowSpec, "kubeconfig", Import,
 }
 
-// isAboutOneSpec reports whether the command is one of ofOneSpec, a subcommand or variant of one, or is for all guests.
+// isAboutOneSpec reports whether the command is one of perSpecCommands, a subcommand or variant of one, or is for all guests.
 func (w Way) isAboutOneSpec() bool {
 	return slices.Contains(w.Args, "--all") || slices.ContainsFunc(ofOneSpec, func(c Command) bool { return strings.HasPrefix(string(w.Command)+" ", string(c)+" ") })
 }

@@ -16,7 +16,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// The kinds of a Way.
+// The kinds of a Fix.
 const (
 	KindCommand = homelabv1.WayKind_WAY_KIND_COMMAND
 	KindEdit    = homelabv1.WayKind_WAY_KIND_EDIT
@@ -25,7 +25,7 @@ const (
 	KindManual  = homelabv1.WayKind_WAY_KIND_MANUAL
 )
 
-// Way is one fix or next step. The message WayOut explains its fields. The zero value means that there is no fix.
+// Fix is one fix or next step. The protocol's message WayOut explains its fields. The zero value means that there is no fix.
 type Way struct {
 	Kind             homelabv1.WayKind
 	Purpose, Because string
@@ -75,7 +75,7 @@ func WaitUntil(until time.Time) Way { return Wait(until, "wait until "+until.For
 // Manual returns a fix that has no command.
 func Manual(text string) Way { return Way{Kind: KindManual, Purpose: text} }
 
-// Exists reports whether w is not the zero Way.
+// Exists reports whether the fix is not the zero value.
 func (w Way) Exists() bool { return w.Kind != homelabv1.WayKind_WAY_KIND_UNSPECIFIED }
 
 // Then returns w, followed by a command of hlctl.
@@ -107,7 +107,7 @@ func (w Way) Argv() []string {
 	return append(append(argv, strings.Fields(string(w.Command))...), w.Args...)
 }
 
-// FirstCommand returns the first step that has something to type, or the zero Way.
+// FirstCommand returns the first step that has something to type, or the zero Fix.
 func (w Way) FirstCommand() Way {
 	switch {
 	case w.Line() != "":
@@ -118,7 +118,7 @@ func (w Way) FirstCommand() Way {
 	return Way{}
 }
 
-// String words all steps. A command always ends its line, so that people can copy it.
+// String formats all steps. A command always ends its line, so that users can copy it.
 func (w Way) String() string {
 	text := w.Purpose
 	separator := ", "
@@ -156,7 +156,7 @@ func (w Way) ForSpec(name string) Way {
 	return w
 }
 
-// Messages converts fixes for a call.
+// ToProtos converts fixes to messages of the protocol.
 func Messages(ways []Way) (all []*homelabv1.WayOut) {
 	for _, w := range ways {
 		all = append(all, w.toProto())
@@ -178,7 +178,7 @@ func (w Way) toProto() *homelabv1.WayOut {
 	return m
 }
 
-// Of is the inverse of Messages.
+// FromProtos is the inverse of ToProtos.
 func Of(messages []*homelabv1.WayOut) (all []Way) {
 	for _, m := range messages {
 		all = append(all, fromProto(m))

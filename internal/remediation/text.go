@@ -8,14 +8,14 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Text is a message, and the fixes that it contains. Older programs get only the words. Whoever wants to know or change
-// the advice uses Ways: a command that is only in the words, such as in a guest's log, is no advice.
+// Text is a message, and the fixes that it contains. Older programs get only the words. Code that reads or changes
+// the advice uses Fixes. A command that is only in the words, such as in a guest's log, is not advice.
 type Text struct {
 	Words string
 	Ways  []Way
 }
 
-// Textf is like fmt.Sprintf, and keeps the fixes of each argument that is a Way, a Text or an error.
+// Textf is like fmt.Sprintf, and keeps the fixes of each argument that is a Fix, a Text or an error.
 func Textf(format string, args ...any) Text {
 	return Text{Words: fmt.Sprintf(format, args...), Ways: fixesAmong(args)}
 }

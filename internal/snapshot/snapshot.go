@@ -13,13 +13,13 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// ClusterID returns what the snapshots of a cluster have as their cluster. It returns "" if there is no cluster yet.
+// ClusterID returns the cluster id that the snapshots of a cluster carry, or "" if there is no cluster yet.
 func ClusterID(record *homelabv1.ClusterRecord) string {
 	return cmp.Or(record.GetId(), record.GetCaHash())
 }
 
-// IsOf reports whether a snapshot is known to be of the recorded cluster of a Spec. One that an older program took may
-// name no cluster, or only a CA that was rotated since. It counts if a guest of this cluster took it.
+// BelongsToCluster reports whether a snapshot is known to belong to the recorded cluster of a Spec. A snapshot from an older release
+// may name no cluster, or only a CA that was rotated since. Such a snapshot counts if a guest of this cluster took it.
 func IsOf(snap *homelabv1.Snapshot, sp *spec.Spec, record *homelabv1.ClusterRecord) bool {
 	id := ClusterID(record)
 	if id == "" {

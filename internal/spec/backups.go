@@ -6,12 +6,12 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Backups are the off-site places for backups of the fleet. At least one is set.
+// Backups are the off-site destinations for backups of the fleet. At least one is set.
 type Backups struct {
 	Folder string // absolute path on a host; "" for none
 	// S3URL is a bucket, "" for none. S3Credentials is the absolute path of its credentials file on a host.
 	S3URL, S3Credentials string
-	Keep                 int // how many of the newest stay, and for how many days the last one of the day
+	Keep                 int // how many of the newest backups are retained, and for how many days the last backup of each day
 }
 
 // DefaultBackupsKeep applies if the Spec has no backups.keep.

@@ -14,7 +14,7 @@ import (
 
 var update = flag.Bool("update", false, "write the goldens anew")
 
-// runGoldenFiles runs each testdata/DIR/*.txtar: homelab.yaml in, what print says out.
+// runGoldenFiles passes the homelab.yaml of each testdata/DIR/*.txtar to print, and compares the result with the named section.
 func runGoldenFiles(t *testing.T, dir, section string, print func(t *testing.T, data []byte) string) {
 	paths, err := filepath.Glob(filepath.Join("testdata", dir, "*.txtar"))
 	if err != nil || len(paths) == 0 {

@@ -48,7 +48,7 @@ func (s *Spec) HasChosen(written *Spec, c Change) bool {
 	return valueAtPath(s.root, path) != nil && valueAtPath(written.root, path) == nil
 }
 
-// has reports whether a key of the guest was chosen.
+// has reports whether a key of the guest was assigned automatically.
 func (c GuestChoice) has(key string) bool {
 	return map[string]bool{
 		"host": c.Host != "", "image": c.Image != "", "user": c.User != "", "sshKeys": len(c.SSHKeys) > 0, "cpus": c.CPUs > 0, "memory": c.Memory != "",

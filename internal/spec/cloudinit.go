@@ -82,7 +82,7 @@ func reportCloudInit(r *reader, f cloudinit.Fault, n *yaml.Node, path, message s
 }
 
 // fitCloudInit makes the guest's CloudInit for its login user and hostname. Guests with the same
-// inlineCloudInit and user share the result.
+// cloudInit and user share the result.
 func (r *guestReader) fitCloudInit(e guestEntry) {
 	g := e.guest
 	data := e.cloudInit

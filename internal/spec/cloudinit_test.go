@@ -7,7 +7,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// withCloudInit is the example with further lines in defaults and in a guest.
+// withCloudInit returns the example with further lines in defaults and in a guest.
 func withCloudInit(t *testing.T, defaults, guest string) string {
 	text := strings.Replace(string(exampleText(t)), "  onboot: true\n", "  onboot: true\n"+defaults, 1)
 	return strings.Replace(text, "    vmid: 108\n", "    vmid: 108\n"+guest, 1)

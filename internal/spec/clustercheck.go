@@ -25,7 +25,7 @@ func checkCluster(r *reader, s *Spec, guests []guestEntry) {
 }
 
 func (c *clusterChecker) checkNodes() {
-	var servers, agents []guestEntry // only the first agent matters
+	var servers, agents []guestEntry // only the first worker matters
 	for _, e := range c.guests {
 		switch {
 		case e.guest.IsServer() && !e.guest.Standby() && c.isHostEnabled(e.guest.Host):

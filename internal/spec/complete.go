@@ -8,15 +8,15 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Choices holds the values for the keys that a short Spec leaves open. An empty field leaves its key as it is. The store
-// keeps it as JSON, so field names and meanings must not change.
+// Choices holds the automatically assigned values for the keys that a short Spec leaves open. An empty field leaves its key as it
+// is. The store keeps Choices as JSON, so field names and meanings must not change.
 type Choices struct {
 	VMIDs      string                   `json:"vmids,omitempty"`
 	K3sVersion string                   `json:"k3sVersion,omitempty"`
 	Networks   map[string]NetworkChoice `json:"networks,omitempty"`
 	Hosts      map[string]HostChoice    `json:"hosts,omitempty"` // also the hosts that the Spec does not name
 	Images     map[string]ImageChoice   `json:"images,omitempty"`
-	// Guests has every guest of the complete Spec. One that is missing here has no place yet, and is skipped.
+	// Guests has every guest of the complete Spec. A guest that is missing here is not placed yet, and is skipped.
 	Guests map[string]GuestChoice `json:"guests,omitempty"`
 	// LeftDisks is not written into the Spec. With it, a data disk that returns gets its slot again.
 	LeftDisks LeftDisks `json:"leftDisks,omitempty"`
@@ -64,7 +64,7 @@ type GuestChoice struct {
 	Slots    []string `json:"slots,omitempty"`
 }
 
-// Complete returns the Spec with the choices written in, and checks it like any other. Its lines are still those of the
+// Complete returns the Spec with the assigned values written in, and checks it like any other. Its lines are still those of the
 // short Spec's file.
 func (s *Spec) Complete(c *Choices) (*Spec, Faults) {
 	root := withoutKeys(s.root)
@@ -206,7 +206,7 @@ func (s *sharedKeys) entryWithChoices(entry, inherited *yaml.Node, c GuestChoice
 	return n
 }
 
-// differsOnlyInPlace reports whether two guests got the same choices, apart from which host, addresses and slots.
+// differsOnlyInPlace reports whether two guests were assigned the same values, apart from their hosts, addresses and slots.
 func (c GuestChoice) differsOnlyInPlace(o GuestChoice) bool {
 	sameSystem := c.Image == o.Image && c.User == o.User && slices.Equal(c.SSHKeys, o.SSHKeys)
 	sameSize := c.CPUs == o.CPUs && c.Memory == o.Memory && c.Disk == o.Disk
@@ -222,7 +222,7 @@ func (c GuestChoice) withSlots(entry *yaml.Node) *yaml.Node {
 	return withKey(entry, "dataDisks", completeItems(valueAtPath(entry, "dataDisks"), "slot", c.Slots))
 }
 
-// placeGuests gives each guest its chosen host and addresses. No two guests of a count share those, so they get their
+// placeGuests gives each guest its assigned host and addresses. No two guests of a count share those, so they get their
 // YAML nodes only for Resolved.
 func placeGuests(r *reader, s *Spec, guests []guestEntry) {
 	for _, e := range guests {
@@ -267,7 +267,7 @@ func bareCopy(n *yaml.Node) *yaml.Node {
 		n = withoutKeys(n)
 	}
 	if n.Kind == yaml.ScalarNode && n.Style == 0 && wholeNumber.MatchString(n.Value) {
-		out.Tag = "" // a number that was chosen needs no quotes
+		out.Tag = "" // an assigned number needs no quotes
 	}
 	for _, item := range n.Content {
 		out.Content = append(out.Content, bareCopy(item))

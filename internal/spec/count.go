@@ -46,7 +46,7 @@ func (s *Spec) PoolOf(guest string) string {
 }
 
 // EntriesWithout returns the entries that can replace a guest's pool, so that only that guest leaves the Spec. It returns nil
-// if a lower count does that. The value of cloudInit is left out, because it may hold secrets.
+// if a lower count does that. The value of cloudInit is omitted, because it may hold secrets.
 func (s *Spec) EntriesWithout(guest string) ([]byte, error) {
 	pool := s.Pool(s.PoolOf(guest))
 	if len(pool) == 0 || pool[len(pool)-1] == guest {
@@ -67,8 +67,8 @@ func (s *Spec) EntriesWithout(guest string) ([]byte, error) {
 // countExpander replaces the entries of the guests section that have a count with their guests.
 type countExpander struct {
 	*reader
-	counts  map[string]int    // it fills this for Open.Counts
-	renamed map[string]string // and this for Open.Renamed
+	counts  map[string]int    // filled for Open.Counts
+	renamed map[string]string // filled for Open.Renamed
 }
 
 // expand returns the guests section with an entry for each guest of a count.

@@ -87,7 +87,7 @@ func parseDocument(name string, data []byte) (root *yaml.Node, dropped []yamlsyn
 	return root, dropped, nil
 }
 
-// inheritedBytes returns the bytes of the copies that guests get of what the Spec states once.
+// inheritedBytes returns the total size of the guests' copies of the values that the Spec sets once.
 func (r *resolver) inheritedBytes(root *yaml.Node) int64 {
 	_, guests := child(root, "guests")
 	if guests == nil || guests.Kind != yaml.MappingNode {
@@ -295,7 +295,7 @@ func entries(n *yaml.Node) []entry {
 	}
 	for _, m := range merged {
 		if m.Kind != yaml.MappingNode {
-			continue // reader.mapping reports this fault
+			continue // reader.readMapping reports this fault
 		}
 		for _, e := range entries(m) {
 			if !have[e.key.Value] {

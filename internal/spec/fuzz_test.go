@@ -60,7 +60,7 @@ func checkParse(t interface{ Fatalf(string, ...any) }, data []byte) {
 	}
 }
 
-// seeds are the example and all goldens.
+// seeds returns the example and all golden files.
 func seeds(t interface{ Fatal(...any) }) []string {
 	text, err := os.ReadFile("../../docs/examples/homelab.yaml")
 	if err != nil {
@@ -95,8 +95,7 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) { checkParse(t, data) })
 }
 
-// Real Specs with pieces dropped, doubled, swapped for values of other kinds
-// and cut short.
+// The inputs are real Specs with pieces dropped, doubled, truncated, or replaced by values of other types.
 func TestParseNeverPanics(t *testing.T) {
 	texts := seeds(t)
 	odd := []string{"null", "~", "true", "[]", "{}", "[[]]", "{a: b}", "-1", "1e400", "99999999999999999999", "0x1F", "!!binary aGk=", "!!int x",
@@ -125,7 +124,7 @@ func TestParseNeverPanics(t *testing.T) {
 	})
 }
 
-// parentLine is the line that a line with that indentation belongs to.
+// parentLine returns the line that a line with that indentation belongs to.
 func parentLine(before []string, indent int) string {
 	for _, line := range slices.Backward(before) {
 		if len(line)-len(strings.TrimLeft(line, " ")) < indent {
@@ -145,7 +144,7 @@ func TestNoPasswordIsShown(t *testing.T) {
 		for i, line := range lines {
 			key, _, ok := strings.Cut(line, ": ")
 			indent := line[:len(line)-len(strings.TrimLeft(line, " "))]
-			place := parentLine(lines[:i], len(indent)) + key // what stood there does not matter
+			place := parentLine(lines[:i], len(indent)) + key // the previous value does not matter
 			if !ok || tried[place] {
 				continue
 			}

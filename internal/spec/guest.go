@@ -28,7 +28,7 @@ type Guest struct {
 	CDROM    string // key of Spec.Images, of type iso; "" for an empty drive
 	User     string
 	SSHKeys  []string // public keys in authorized_keys form
-	KeyFiles []string // readSSHKeys files that are not inlined yet: see InlineFiles
+	KeyFiles []string // sshKeys files that are not inlined yet: see InlineFiles
 
 	CloudInit     string // YAML to add to the user-data, with defaults merged in
 	CloudInitFile string // a cloudInit file that is not inlined yet: see InlineFiles
@@ -112,7 +112,7 @@ type Startup struct {
 	Down  *int // seconds
 }
 
-// A Member holds a guest's k3s settings.
+// A K3sNode holds a guest's k3s settings.
 type Member struct {
 	Role Role
 	Name string // node name; "" means the guest's name, see Guest.NodeName
@@ -206,7 +206,7 @@ func (g *Guest) IsK3sNode() bool { return g.K3s != nil && !g.Standby() }
 // IsServer reports whether the guest's role is server, even if it is a standby.
 func (g *Guest) IsServer() bool { return g.K3s != nil && g.K3s.Role == RoleServer }
 
-// IsAgent reports whether the guest's role is agent, even if it is a standby.
+// IsWorker reports whether the guest has k3s's role agent, even if it is a standby.
 func (g *Guest) IsAgent() bool { return g.K3s != nil && g.K3s.Role == RoleAgent }
 
 // Standby reports whether the guest is a cold standby (state: stopped).

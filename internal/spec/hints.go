@@ -17,7 +17,7 @@ import (
 // their own value. If that cannot be carried over, or may be a secret, the hint has a placeholder, never an example.
 type keyHint struct {
 	beside string         // a valid key of the same mapping, so that a guest's hint does not appear under a host
-	keys   *regexp.Regexp // matches the key in the form of folded
+	keys   *regexp.Regexp // matches the key as foldWord returns it
 	values *regexp.Regexp // matches the value, without its quotes
 	write  string         // may have <key>, <setting> (the key as k3s spells it), <value>, and the groups of values
 }
@@ -33,7 +33,7 @@ var (
 	aNo        = wordsPattern(strings.Join(falseWords, "|"))
 )
 
-// The keys that people guess in several places. Settings of k3s that hold secrets are left out, because a hint repeats the value.
+// The keys that users guess in several places. Settings of k3s that hold secrets are omitted, because a hint repeats the value.
 var (
 	storageKeys     = wordsPattern("storages?|storagepool|datastore|datastoreid")
 	vipKeys         = wordsPattern("vip|kubevip|virtualip|apivip")

@@ -38,7 +38,7 @@ type Key struct {
 }
 
 // Keys lists all keys, in the order of docs/reference/spec.md. A guest's keys are also valid in defaults,
-// except those in ownOnly.
+// except those in perGuestKeys.
 var Keys = []Key{
 	{Path: "apiVersion", Form: oneOf(APIVersion).required(), What: "version of the Spec format"},
 	{

@@ -48,8 +48,7 @@ backups: {s3: {}}
 updates: {}
 `
 
-// TestEveryKeyHasItsRow: a key without a row would be missing in the reference, and
-// nobody would know what its change costs.
+// A key without a row would be missing from the reference, and the cost of changing it would be unknown.
 func TestEveryKeyHasItsRow(t *testing.T) {
 	root, _, faults := parseDocument("x", []byte(everything))
 	mustBeNone(t, "faults", faults)
@@ -58,7 +57,7 @@ func TestEveryKeyHasItsRow(t *testing.T) {
 	p := newParser("x", root)
 	p.reader.asked = func(path string) { asked[keyPath(path)] = true }
 	p.readTopLevel(root)
-	for _, of := range []string{"guests.*.k3s", "k3s", "k3s.servers", "k3s.agents"} { // the keys below are anybody's
+	for _, of := range []string{"guests.*.k3s", "k3s", "k3s.servers", "k3s.agents"} { // users can choose any keys below these
 		delete(asked, of+".labels.*")
 		delete(asked, of+".config.*")
 	}
@@ -184,7 +183,7 @@ func valueCell(f Form) string {
 	return f.String() + "; default `" + f.Default + "`"
 }
 
-// TestReferenceIsCurrent: docs/reference/spec.md is written from the table of keys.
+// docs/reference/spec.md is generated from the table of keys.
 func TestReferenceIsCurrent(t *testing.T) {
 	const file = "../../docs/reference/spec.md"
 	var b strings.Builder
@@ -210,7 +209,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 	}
 }
 
-// TestGuestOptionsOverrideDefaults, one by one.
+// Each option is overridden separately.
 func TestGuestOptionsOverrideDefaults(t *testing.T) {
 	text := strings.Replace(string(exampleText(t)), "  onboot: true\n", "  onboot: true\n  options: {balloon: 2048, numa: true}\n", 1)
 	text = strings.Replace(text, "    vmid: 108\n", "    vmid: 108\n    options: {balloon: 0, cpu: \"x86-64-v2-AES,flags=+aes\"}\n", 1)

@@ -10,7 +10,7 @@ func ImageFor(n catalogue.Image) *Image {
 	return &Image{Name: n.Name, Type: ImageDisk, URL: n.URL, Checksums: n.Checksums}
 }
 
-// CPULevel returns that of the named image with the same source, or 0. i may be nil.
+// CPULevel returns the CPU level of the catalogue's image with the same source, or 0. i may be nil.
 func (i *Image) CPULevel() int32 {
 	for _, named := range catalogue.Images {
 		if i != nil && named.URL == i.URL {

@@ -17,7 +17,7 @@ func listAt(at *yaml.Node, items ...*yaml.Node) *yaml.Node {
 	return &yaml.Node{Kind: yaml.SequenceNode, Tag: "!!seq", Style: yaml.FlowStyle, Line: at.Line, Column: at.Column, Content: items}
 }
 
-// withoutKeys returns a copy of a mapping that lacks some keys. The caller may modify the copy with put.
+// withoutKeys returns a copy of a mapping that lacks some keys. The caller may modify the copy with putValue.
 func withoutKeys(n *yaml.Node, keys ...string) *yaml.Node {
 	out := mappingAt(n)
 	if n.Kind != yaml.MappingNode {
@@ -49,14 +49,14 @@ func putValue(m *yaml.Node, key string, value *yaml.Node) {
 	m.Content = append(m.Content, scalarAt(m, key), value)
 }
 
-// putText is put for a text. It does nothing if the text is empty.
+// putText is like putValue, for a text. It does nothing if the text is empty.
 func putText(m *yaml.Node, key, text string) {
 	if text != "" {
 		putValue(m, key, scalarAt(m, text))
 	}
 }
 
-// putTexts is put for a list of texts. It does nothing if the list is empty.
+// putTexts is like putValue, for a list of texts. It does nothing if the list is empty.
 func putTexts(m *yaml.Node, key string, texts []string) {
 	if len(texts) == 0 {
 		return

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// What a new guest gets if the Spec does not say.
+// The defaults for a new guest.
 const (
 	DefaultCPUs   = 2
 	DefaultMemory = 4 * GiB
@@ -53,15 +53,15 @@ func (s *Spec) Channel() k3s.Channel {
 type OpenGuest struct {
 	Hosts []string // where it may be placed; empty for anywhere
 	User  bool     // it has no user
-	// IPs has the indexes of its interfaces that state an ip, as bits. An address that lacks its subnet has a full mask.
+	// IPs has the indexes of the interfaces that set an ip, as bits. An address that lacks its subnet has a full mask.
 	IPs uint64
 }
 
 // StatesIP reports whether an interface has the key ip.
 func (g OpenGuest) StatesIP(nic int) bool { return g.IPs>>nic&1 == 1 }
 
-// FromHosts reports whether a network gets its gateway and its DNS servers from the hosts, unless it states them. A
-// network that has a subnet and no range means exactly what it says.
+// FromHosts reports whether a network gets its gateway and its DNS servers from the hosts, unless the Spec sets them. A
+// network that has a subnet and no range gets nothing from the hosts.
 func (o *Open) FromHosts(n *Network) bool {
 	_, ranged := o.Ranges[n.Name]
 	return ranged || !n.Subnet.IsValid()

@@ -114,7 +114,7 @@ guests:
   "0": {host: "on", state: stopped, startup: {order: 0, down: 9}, existing: 1}
 `
 
-// Only a guest's own entry has a guest recreated of which no cluster has a copy.
+// The cluster has no copy of such a guest's data, so only the guest's own entry can allow a recreation.
 func TestGuestWithoutK3sIsRecreatedOnlyByItsOwnSetting(t *testing.T) {
 	text := strings.Replace(exampleOdd, `startup: {order: 0, down: 9}, existing: 1}`, `onUnhealthy: recreate}`, 1)
 	s, faults := Parse("homelab.yaml", []byte(text))

@@ -66,7 +66,7 @@ func (r *reader) newFault(n *yaml.Node, path, format string, args ...any) Fault 
 	return Fault{File: r.file, Line: n.Line, Column: n.Column, Path: maskCredentials(path), Message: fmt.Sprintf(format, args...)}
 }
 
-// mapping is one YAML mapping that is being read. Looking up a key marks it as known, and end
+// mapping is one YAML mapping that is being read. Looking up a key marks it as known, and reportUnknownKeys
 // reports all other keys.
 type mapping struct {
 	r     *reader

@@ -36,7 +36,7 @@ func (s *Spec) Resolved(written []byte, assigned map[string]Assigned) ([]byte, e
 		name := guests.Content[i].Value
 		entry := s.resolvedGuest(name, guests.Content[i+1], assigned[name])
 		if pool, _, ok := Numbered(name); ok && valueAtPath(root, "guests."+pool+".count") != nil {
-			// Each member derives its "was" from the pool's.
+			// Each guest derives its "was" from the pool's.
 			entry = dropInherited(withoutKeys(entry, "was"), valueAtPath(root, "guests."+pool))
 		}
 		guests.Content[i+1] = entry
@@ -62,7 +62,7 @@ func (s *Spec) resolvedGuest(name string, entry *yaml.Node, a Assigned) *yaml.No
 	return entry
 }
 
-// dropInherited returns a member's entry without the values that it inherits from its pool. A copy would override later
+// dropInherited returns a guest's entry without the values that it inherits from its pool. A copy would override later
 // changes of the pool. A list that differs stays whole, because lists are not merged.
 func dropInherited(member, pool *yaml.Node) *yaml.Node {
 	if member.Kind != yaml.MappingNode || pool.Kind != yaml.MappingNode {

@@ -35,7 +35,7 @@ func compiledSchema(t *testing.T) *jsonschema.Schema {
 	return s
 }
 
-// asWritten is a valid Spec as editors see it: not respelled.
+// asWritten returns a valid Spec as editors see it: not respelled.
 func asWritten(data []byte) any {
 	root, _, _ := yamlsyntax.Document(data)
 	(&resolver{size: map[*yaml.Node]int{}}).resolve(root)
@@ -64,7 +64,7 @@ func plain(n *yaml.Node) any {
 	return v
 }
 
-// Every file of all test data that is a valid Spec is one to the schema too.
+// The schema must accept every valid Spec in the test data.
 func TestSchemaAcceptsEveryValidSpec(t *testing.T) {
 	s := compiledSchema(t)
 	valid := 0
@@ -143,7 +143,7 @@ func TestSchemaRefusesBrokenSpecs(t *testing.T) {
 
 var hasNo = regexp.MustCompile(`^has no (\w+)`)
 
-// TestRequiredKeysAreThoseThatTheParserMisses in mappings without any key.
+// The required keys are those that the parser reports as missing in empty mappings.
 func TestRequiredKeysAreThoseThatTheParserMisses(t *testing.T) {
 	text := strings.Replace(everything, "images:\n  noble: {url: file:///x.img}\n", "images: {noble: {}}\n", 1)
 	text = strings.Replace(text, "protect: [100]", "vmids: 200-299", 1)

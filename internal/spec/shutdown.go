@@ -9,7 +9,7 @@ import (
 // shortestShutdown is the time for a node's pods, and a little for k3s and its system.
 const shortestShutdown = k3s.PodShutdownTime + 10*time.Second
 
-// warnOfShortShutdown warns of a node whose power Proxmox may cut while its pods still end.
+// warnOfShortShutdown warns of a node whose power Proxmox may cut while its pods are still terminating.
 func (c *guestChecker) warnOfShortShutdown(e guestEntry) {
 	down := e.guest.Startup.Down
 	if e.guest.K3s != nil && down != nil && time.Duration(*down)*time.Second < shortestShutdown {

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/tools/txtar"
 )
 
-// The file begins with a valid Spec. Each section is a mistake that people made in theirs, with its answer.
+// The file begins with a valid Spec. Each section is a mistake that people made in their Specs, with the expected message.
 func TestMistakesGetTheirMessages(t *testing.T) {
 	const file = "testdata/slips.txtar"
 	archive, err := txtar.ParseFile(file)

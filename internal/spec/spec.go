@@ -46,7 +46,7 @@ type Spec struct {
 
 	// Open is nil if the Spec is complete. Otherwise it is short, and only Complete makes it a Spec that can be planned.
 	Open *Open `json:"-"`
-	// LeftDisks comes from the choices that completed the Spec, for the next ones.
+	// LeftDisks comes from the Choices that completed the Spec, and is passed on to the next automatic assignment.
 	LeftDisks LeftDisks `json:"-"`
 	// Unplaced are the guests of the short Spec that automatic assignment skipped, sorted by name.
 	Unplaced []*Guest `json:"-"`
@@ -157,7 +157,7 @@ type K3s struct {
 	// Config goes verbatim into every server's config.yaml. A value is a string, a bool or a
 	// []string. Numbers keep their original text, so 0644 stays 0644.
 	Config map[string]any
-	// Servers and Agents are settings for all nodes of a role.
+	// Servers and Agents are the settings for all servers, and for all workers.
 	Servers, Agents NodeSettings
 	// Snapshots is the schedule for etcd snapshots, which are stored on the hosts.
 	Snapshots Snapshots

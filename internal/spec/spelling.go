@@ -11,7 +11,7 @@ import (
 // This file has the spellings of Proxmox, Kubernetes and Ansible that mean exactly one thing in a
 // Spec. Those with several readings get a hint instead: see hints.go.
 
-// otherKeys lists further names of keys, in the form of folded.
+// keyAliases lists further names of keys, as foldWord returns them.
 var otherKeys = map[string][]string{
 	"networks.*.subnet":       {"cidr"},
 	"networks.*.range":        {"iprange", "addressrange"},
@@ -55,7 +55,7 @@ var (
 	falseWords = []string{"false", "no", "n", "off", "0"}
 )
 
-// otherValues lists further names of the values of enums, in the form of folded.
+// valueAliases lists further names of the values of enums, as foldWord returns them.
 var otherValues = map[string][]string{
 	"server": {"master", "controlplane", "manager"}, "agent": {"worker", "node", "minion"},
 	"ovmf": {"uefi", "efi"}, "seabios": {"bios", "legacy"},

@@ -39,7 +39,7 @@ k3s:
   CLUSTER
 `
 
-// smallWith takes pairs of a place in small and its line.
+// smallWith returns small with further lines. It takes pairs of a placeholder and its line.
 func smallWith(lines ...string) []byte {
 	return []byte(strings.NewReplacer(append(lines, "NETWORK", "", "DEFAULT", "", "GUEST", "", "MEMBER", "", "CLUSTER", "")...).Replace(small))
 }

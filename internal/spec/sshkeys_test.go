@@ -111,7 +111,7 @@ func TestTextThatIsNoYAMLIsLeftToParse(t *testing.T) {
 	}
 }
 
-// The example, with its key inlined, has a key; without, it says which file.
+// After inlining, the example has an SSH key. Before that, it has the name of the key's file.
 func TestExampleGetsItsKey(t *testing.T) {
 	s := exampleSpec(t)
 	unread := s.Guests[s.GuestNames()[0]].KeyFiles

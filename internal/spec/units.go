@@ -162,7 +162,7 @@ func parseWait(s string, zero bool) (time.Duration, error) {
 	return d, nil
 }
 
-// DefaultKeep is the default time to keep an old system disk.
+// DefaultKeep is how long an old system disk is retained by default.
 const DefaultKeep = 7 * day
 
 const (

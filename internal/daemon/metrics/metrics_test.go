@@ -72,7 +72,7 @@ func (f *fleet) creds(role, name string) *rpc.Credentials {
 	return creds
 }
 
-// scrape asks as Prometheus does. Role is that of the client certificate, of is who issued it.
+// scrape sends a request as Prometheus does. role and issuer describe the client certificate.
 func (f *fleet) scrape(t *testing.T, address, token, role string, of *fleet) (code int, text string, err error) {
 	t.Helper()
 	pool := x509.NewCertPool()
@@ -84,7 +84,7 @@ func (f *fleet) scrape(t *testing.T, address, token, role string, of *fleet) (co
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Also when the server would not accept it.
+		// Send the certificate even if the server would not accept it.
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
 	transport := &http.Transport{TLSClientConfig: cfg}
@@ -138,7 +138,7 @@ func TestScrapeAuthorization(t *testing.T) {
 		cfg         config.Metrics
 		token, role string
 		of          *fleet
-		code        int // 0: not even a connection
+		code        int // 0 if the connection must fail
 	}{
 		{name: "the token", cfg: byToken, token: token, role: "", of: nil, code: 200},
 		{name: "no token", cfg: byToken, token: "", role: "", of: nil, code: 401},

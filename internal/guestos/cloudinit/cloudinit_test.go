@@ -55,7 +55,7 @@ func wantSent(t *testing.T, text, want, wantFaults string) {
 	}
 }
 
-// What people copy from cloud-init's documentation is taken.
+// Examples that users copy from cloud-init's documentation are accepted.
 func TestUsualConfigurationsAreRead(t *testing.T) {
 	for _, text := range []string{
 		"#cloud-config\npackages: [git, [curl, '8.5'], {apt: [htop], snap: [yq]}]\npackage_update: yes\n",
@@ -145,11 +145,11 @@ func TestEachFaultHasItsLineAndSaysWhatToWrite(t *testing.T) {
 		"#!/bin/sh\necho\n": "1 : is not a #cloud-config, the only supported format; put scripts under runcmd\n",
 		"- a\n":             "1 : must be cloud-init keys, not a list (e.g. packages: [git])\n",
 		"a: b\n---\nc: d\n": "2 : has a second YAML document, but cloud-init reads only one\n",
-		// Of the schema.
+		// Errors from the schema check.
 		"runcmd:\n  - {a: b}\n":            "2 runcmd[0]: must be a list, text or nothing, not a mapping\n",
 		"write_files:\n  - {content: a}\n": "2 write_files[0]: has no path\n",
 		"users:\n  - {gecos: me}\n":        "2 users[0]: has no name\n",
-		// Of the merge.
+		// Errors from the merge rules.
 		"preserve_hostname: true\n":                "1 preserve_hostname: " + cloudinit.WhyNoHostname + "\n",
 		"mounts: [[sdb, /var/lib/rancher/k3s/]]\n": "1 mounts[0][1]: /var/lib/rancher/k3s: a recreated guest must start without old k3s data; mount /var/lib/rancher/k3s/storage to keep the volumes of pods\n",
 		"fs_setup:\n  - {device: /dev/sdb, filesystem: ext4, partition: none, overwrite: true}\n": "2 fs_setup[0].partition: " + cloudinit.WhyNotAgain + "write partition: auto, which uses the whole disk or its first partition without a file system\n" +
@@ -167,7 +167,7 @@ func TestEachFaultHasItsLineAndSaysWhatToWrite(t *testing.T) {
 	}
 }
 
-// Aliases that write out to gigabytes, and one inside itself.
+// The test covers aliases that expand to gigabytes, and a recursive alias.
 func TestAliasExpansionIsLimited(t *testing.T) {
 	text := "a: &a [x, x, x, x, x, x, x, x, x]\n"
 	for c := 'b'; c < 'j'; c++ {

@@ -58,7 +58,7 @@ type Severity int
 const (
 	Error      Severity = iota // the configuration is refused
 	Warning                    // cloud-init accepts it, but may not do what was meant
-	NewerAgent                 // it is right, but older agents refuse it
+	NewerAgent                 // the configuration is valid, but older agents refuse it
 )
 
 // A Fault is one finding in a configuration.

@@ -13,7 +13,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-// K3sUnits are the systemd units of k3s, on servers and on agents. Other tools use names such as k3s-node.
+// K3sUnits are the systemd units of k3s, on servers and on workers. Other tools use names such as k3s-node.
 var K3sUnits = []string{"k3s", "k3s-*"}
 
 // Query selects lines of a journal.

@@ -69,7 +69,7 @@ func localOnlyPackages(o output) (names []string) {
 	return names
 }
 
-// RemovesProxmox says that an update would remove Proxmox, or returns "".
+// DescribeProxmoxRemoval returns a message if an update would remove Proxmox, or else "".
 func RemovesProxmox(p *homelabv1.Packages) string {
 	for _, removal := range p.GetRemovals() {
 		if name, _, _ := strings.Cut(removal, ":"); name == "proxmox-ve" || name == "pve-manager" {

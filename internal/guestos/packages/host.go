@@ -11,7 +11,7 @@ import (
 // HostScript prints what decides whether a host may reboot, as far as that needs programs. It does not run apt.
 func HostScript() string { return joinScripts([]string{"system", "modules", "host"}) }
 
-// RebootScript has the host reboot two seconds later.
+// RebootScript makes the host reboot after two seconds.
 func RebootScript() string { return joinScripts([]string{"reboot"}) }
 
 // Host is the result of HostScript.
@@ -57,5 +57,5 @@ func ParseHost(out []byte) (Host, error) {
 	return h, nil
 }
 
-// ModuleAdvice names the missing modules, and says how to go on. It returns "" if none is missing.
+// ModuleAdvice returns the missing modules and the fix, or "" if no module is missing.
 func (h Host) ModuleAdvice() string { return h.modules.advice() }

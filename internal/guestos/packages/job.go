@@ -46,7 +46,7 @@ func AddScript(names []string, proxy k3s.Proxy) string {
 // AwaitScript waits a few seconds for the machine's job, and prints its state. It forgets a job that has ended.
 func AwaitScript() string { return joinScripts([]string{"await"}) }
 
-// JobState is how far a job is.
+// JobState is the state of a job.
 type JobState int
 
 // The states of a job.

@@ -16,7 +16,7 @@ import (
 type kernels struct {
 	running, next string
 	pinned        bool
-	// installed is sorted, the oldest first. The first of pins counts at the next boot.
+	// installed is sorted, the oldest first. The first of pins applies at the next boot.
 	installed, pins []string
 	// chosenSinceBoot is true if the next kernel was installed since the boot, or a pin has changed.
 	chosenSinceBoot bool
@@ -94,7 +94,7 @@ func NewKernel(p *homelabv1.Packages) string {
 	return p.GetKernel()
 }
 
-// KernelWaits reports whether a machine needs a reboot for a kernel that is installed. An older agent does not say what for.
+// KernelNeedsReboot reports whether a machine needs a reboot for an installed kernel. An older agent does not report the reason.
 func KernelWaits(p *homelabv1.Packages) bool {
 	forKernel := p.GetNextKernel() != "" && p.GetOldKernel() == ""
 	return p.GetRebootNeeded() != "" && (forKernel || p.GetRunningKernel() == "")
@@ -133,7 +133,7 @@ func (k kernels) describeDifference() string {
 	return fmt.Sprintf("kernel %s is installed, but %s is running", k.next, k.running)
 }
 
-// describeFailedBoot describes a kernel that has had its reboot, and does not run.
+// describeFailedBoot describes a kernel that does not run although the machine has rebooted for it.
 func (k kernels) describeFailedBoot() string {
 	if !k.differ() || k.chosenSinceBoot {
 		return ""
@@ -147,7 +147,7 @@ var (
 	kernelAsker = regexp.MustCompile(`^(linux-(image|base)|proxmox-kernel|pve-kernel)`)
 )
 
-// whyRebootNeeded says why the machine needs a reboot, or returns "". Each reason ends with the next boot.
+// whyRebootNeeded says why the machine needs a reboot, or returns "". The next boot clears each reason.
 func whyRebootNeeded(o output, k kernels) string {
 	if k.differ() && k.chosenSinceBoot {
 		return k.describeDifference() // Proxmox writes no /run/reboot-required, and Debian only with unattended-upgrades

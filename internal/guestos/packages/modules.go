@@ -102,7 +102,7 @@ func namesOf(all []dkmsModule) (names []string) {
 	return slices.Compact(names)
 }
 
-// advice names what is missing, and says how to go on. It returns "" if nothing is.
+// advice returns the missing modules and the fix, or "" if no module is missing.
 func (m modules) advice() string {
 	k := m.kernels
 	machine := "guest"

@@ -25,7 +25,7 @@ func (s sections) bytes() (out []byte) {
 	return out
 }
 
-// newReading is that of a machine that booted kernel 6.8.12-9-pve at second 1000.
+// newReading returns the reading of a machine that booted kernel 6.8.12-9-pve at second 1000.
 func newReading(t *testing.T, s sections) Reading {
 	t.Helper()
 	all := sections{"booted": "btime 1000", "running": "6.8.12-9-pve", "end": ""}

@@ -13,7 +13,7 @@ import (
 )
 
 // ReadScript prints what an update would do, and what shows that a reboot is needed. It downloads nothing. withSpace
-// adds what Reading.Refusal and Reading.Downloaded need, and leaves out what only a plan needs.
+// adds what Reading.WhyRefused and Reading.Downloaded need, and skips what only a plan needs.
 func ReadScript(withSpace bool) string {
 	if withSpace {
 		return joinScripts([]string{"system", "modules", "simulate"}, "space")
@@ -23,10 +23,10 @@ func ReadScript(withSpace bool) string {
 
 // Reading is the result of ReadScript.
 type Reading struct {
-	// Packages has no time.
+	// Packages has no timestamp.
 	Packages *homelabv1.Packages
 	BootID   string
-	// FailedBuild explains a failed installation by a DKMS module, with the ways out, or is empty.
+	// FailedBuild explains an installation that failed because of a DKMS module, with the fixes, or is empty.
 	FailedBuild string
 	// DpkgInterrupted is true while dpkg's journal has entries. apt then refuses even a download.
 	DpkgInterrupted bool

@@ -34,7 +34,7 @@ func readSpace(o output, k kernels) space {
 		if m == nil {
 			return 0
 		}
-		n, _ := strconv.ParseFloat(m[1], 64) // 0 only leaves the check out
+		n, _ := strconv.ParseFloat(m[1], 64) // 0 only skips the check
 		return int64(n * map[string]float64{"": 1, "k": 1e3, "M": 1e6, "G": 1e9}[m[2]])
 	}
 

@@ -16,7 +16,7 @@ func UnneededScript(names ...string) string {
 
 // Unneeded is the result of UnneededScript.
 type Unneeded struct {
-	// Kernels can go now, with their Packages.
+	// Kernels can be removed now, with their Packages.
 	Kernels, Packages []string
 	// Refusal says why the simulated removal must not be carried out, or is empty.
 	Refusal string
@@ -53,8 +53,8 @@ func ParseUnneeded(out []byte, named []string) (u Unneeded, err error) {
 	return u, nil
 }
 
-// unneededKernels returns those that apt would remove, but for the running one, the newest, pinned ones and a fallback. That is the
-// one before the running kernel, or the running one itself if a newer one is about to boot.
+// unneededKernels returns the kernels that apt would remove, except the running, newest and pinned kernels and a fallback. The
+// fallback is the kernel before the running one, or the running kernel itself if a newer one is about to boot.
 func unneededKernels(o output, k kernels, newerBoots bool) (unneeded []string) {
 	if k.running == "" || len(k.installed) == 0 {
 		return nil

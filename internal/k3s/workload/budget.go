@@ -54,7 +54,7 @@ func (b *Budget) countsFinishedPods() bool {
 	return err == nil
 }
 
-// releasesUnready reports whether a running pod that is not Ready may go without counting.
+// allowsUnreadyEviction reports whether a running pod that is not Ready may be evicted without counting as a disruption.
 func (b *Budget) releasesUnready() bool {
 	met := b.Status.DesiredHealthy > 0 && b.Status.CurrentHealthy >= b.Status.DesiredHealthy
 	return met || b.Spec.UnhealthyPodEvictionPolicy == "AlwaysAllow"
@@ -73,8 +73,8 @@ func (c *Cluster) budgetsOf(p *Pod) (all []*Budget) {
 	return all
 }
 
-// blockingBudgets returns the budgets that prevent the eviction of a pod now. Kubernetes evicts no pod that has two, even if both are open.
-// An isolated pod reserves its budget, whose status may still count that pod.
+// blockingBudgets returns the budgets that prevent the eviction of a pod now. Kubernetes evicts no pod that has two budgets, even if
+// both allow disruptions. An isolated pod reserves its budget, whose status may still count that pod.
 func (c *Cluster) blockingBudgets(p *Pod) []*Budget {
 	all := c.budgetsOf(p)
 	if len(all) != 1 {
@@ -89,8 +89,8 @@ func (c *Cluster) blockingBudgets(p *Pod) []*Budget {
 	return all
 }
 
-// canOpen reports whether the budgets that keep a pod let it go when more pods are Ready. Pods for which no Node has room
-// never will be, and neither will those on a Node that is down.
+// canAllowDisruption reports whether the budgets that block an eviction will allow it when more pods are Ready. Pods that fit on no
+// Node never become Ready, and neither do pods on a Node that is down.
 func (c *Cluster) canOpen(keepers []*Budget) bool {
 	if len(keepers) != 1 {
 		return false
@@ -106,7 +106,8 @@ func (c *Cluster) canOpen(keepers []*Budget) bool {
 	return b.isOutdated() || b.Status.ExpectedPods-len(stuck) > b.Status.DesiredHealthy
 }
 
-// blockingOrClosingBudgets is blockingBudgets, and also returns a budget that is open, but would close for good: it has more stranded pods than it lets go.
+// eventuallyBlockingBudgets is like blockingBudgets, but also returns a budget that would block permanently later, because it has
+// more stranded pods than allowed disruptions.
 func (c *Cluster) blockingOrClosingBudgets(p *Pod, stranded []*Pod) []*Budget {
 	all := c.budgetsOf(p)
 	stranded = filterPods(stranded, c.isServing)

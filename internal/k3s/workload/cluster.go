@@ -1,9 +1,9 @@
-// Package workload judges what the end of a Node's pods does to applications: what it will cost (impact.go), in which
+// Package workload evaluates what stopping a Node's pods does to applications: what it will cost (impact.go), in which
 // order replicas may leave (pace.go), which replacements start first (surge.go), how the old pod then leaves (move.go), which pods
-// stop last (drain.go), what keeps a pod on its Node (staying.go), and whether a workload is back (recovery.go).
+// stop last (drain.go), why a pod remains on its Node (remaining.go), and whether a workload has recovered (recovery.go).
 // It is pure: the agent reads Kubernetes' lists into a Cluster, and carries out the result.
 //
-// It is no scheduler. It knows cordons, taints, node affinity and the Nodes of volumes. Whether a pod fits, it learns
+// It is not a scheduler. It knows cordons, taints, node affinity and the Nodes of volumes. It learns whether a pod fits
 // only from the pod's own status.
 package workload
 
@@ -113,7 +113,7 @@ func (c *Cluster) podsByWorkload() map[ID][]*Pod {
 	return all
 }
 
-// isServing reports whether a pod takes requests. The status of a pod on a dead Node is old.
+// isServing reports whether a pod serves requests. The status of a pod on a dead Node is stale.
 func (c *Cluster) isServing(p *Pod) bool {
 	return p.isReady(c.Now) && c.node(p.Spec.NodeName).isReady()
 }

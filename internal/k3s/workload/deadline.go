@@ -2,14 +2,14 @@ package workload
 
 import "time"
 
-// ExtraTime is how much longer than its timeout a wait may last while something is under way.
+// ExtraTime is how much longer than its timeout a wait may last while there is progress.
 const ExtraTime = 10 * time.Minute
 
-// LongWait is the time after which a wait explains itself.
+// LongWait is the time after which the reason for a wait is shown.
 const LongWait = 30 * time.Second
 
-// followUp is the time for what follows from something that was under way. Longhorn lifts its budget only after the last
-// pod with a volume has ended, and an application stops crashing only after its database is Ready.
+// followUp is how long a wait continues after the last progress. Longhorn removes its budget only after the last
+// pod with a volume has terminated, and an application stops crashing only after its database is Ready.
 const followUp = 30 * time.Second
 
 // Deadline is the end of a wait for pods.
@@ -23,7 +23,7 @@ func NewDeadline(now time.Time, timeout, extra time.Duration) *Deadline {
 	return &Deadline{at: now.Add(timeout), latest: now.Add(timeout + extra), followUp: min(timeout, followUp)}
 }
 
-// Extend notes that something is under way.
+// Extend postpones the deadline, because there is progress.
 func (d *Deadline) Extend(now time.Time) {
 	if later := now.Add(d.followUp); later.After(d.at) {
 		d.at = later

@@ -18,7 +18,7 @@ type Drain struct {
 	NoRoom []ID
 }
 
-// PodsAhead returns the pods that must be gone before those that stop last, and those of the latter that a budget keeps.
+// PodsToEvictFirst returns the pods that must be gone before the last pods stop, and those of the last pods that a budget blocks.
 func (d *Drain) PodsAhead(c *Cluster) RemainingPods {
 	pods := d.podsOn(c, d.Outage.GetNodes()...)
 	last := d.lastPods(c)
@@ -57,7 +57,7 @@ func (d *Drain) lastPods(c *Cluster) []*Pod {
 		return pinned
 	}
 
-	// Longhorn opens its budget only when no pod on the Node uses a volume.
+	// Longhorn's budget allows a disruption only when no pod on the Node uses a volume.
 	storage := filterPods(pods, (*Pod).mayServeVolumes)
 	blocked := slices.ContainsFunc(storage, func(p *Pod) bool { return len(c.blockingBudgets(p)) > 0 })
 	if blocked && !d.Outage.GetKeepsContainers() {

@@ -28,7 +28,7 @@ func (c *Cluster) Impact(o *homelabv1.Outage) *homelabv1.Impact {
 		case slices.Contains(running, p):
 			continue
 		case id.Kind == Deployment && slices.Contains(impact.GetSurging(), id.Path()):
-			continue // its replacement opens its budget
+			continue // the budget allows the eviction once the replacement pod is Ready
 		case p.isReleased():
 			c.addReleased(impact, p, all)
 		case owner.Kind == "":
@@ -138,7 +138,7 @@ func (c *Cluster) addLostMajority(impact *homelabv1.Impact, id ID, pods []*Pod) 
 	}
 }
 
-// whyDown judges a workload whose Ready pods all end.
+// whyDown reports whether and why a workload is down when all its Ready pods stop.
 func (c *Cluster) whyDown(pods []*Pod, o *homelabv1.Outage) (cause homelabv1.DownCause, down bool) {
 	switch {
 	case len(c.strandedPods(pods, o)) < len(pods):
@@ -156,8 +156,8 @@ func (c *Cluster) strandedPods(pods []*Pod, o *homelabv1.Outage) []*Pod {
 	return filterPods(pods, func(p *Pod) bool { return !o.GetDrained() || !c.canMove(p, o.GetNodes()) })
 }
 
-// budgetsWithoutDisruptions returns the budgets that would keep some of the pods. Longhorn and CloudNativePG lift their own when they see a
-// cordon, if they can.
+// budgetsWithoutDisruptions returns the budgets that would block the eviction of some of the pods. Longhorn and CloudNativePG remove
+// their own budgets when they see a cordon, if they can.
 func (c *Cluster) budgetsWithoutDisruptions(pods []*Pod, o *homelabv1.Outage) (all []*homelabv1.ClosedBudget) {
 	stranded := c.strandedPods(pods, o)
 	type place struct{ budget, node string }
@@ -176,7 +176,7 @@ func (c *Cluster) budgetsWithoutDisruptions(pods []*Pod, o *homelabv1.Outage) (a
 	return all
 }
 
-// BudgetsOn returns the budgets of an impact that keep pods on one Node.
+// BudgetsOn returns the budgets of an impact that block evictions from one Node.
 func BudgetsOn(node string, impact *homelabv1.Impact) []*homelabv1.ClosedBudget {
 	return slices.DeleteFunc(slices.Clone(impact.GetBudgets()), func(b *homelabv1.ClosedBudget) bool { return b.GetNode() != node })
 }

@@ -6,7 +6,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// EvictionPlan is what must happen before all pods that are left on the Nodes of an outage may end together.
+// EvictionPlan is what must happen before all pods that remain on the Nodes of an outage may be stopped together.
 type EvictionPlan struct {
 	// Changes are due now. Drains of several Nodes choose the same ones from the same state.
 	Changes []Change
@@ -21,7 +21,7 @@ type EvictionPlan struct {
 // Acts reports whether the plan changes a pod.
 func (p EvictionPlan) Acts() bool { return len(p.Changes)+len(p.Retire) > 0 }
 
-// Done reports whether the remaining pods may end.
+// Done reports whether the remaining pods may be stopped.
 func (p EvictionPlan) Done() bool { return !p.Acts() && len(p.Await) == 0 }
 
 // PlanEvictions lets each workload keep a Ready pod where that is possible. All other pods stay meanwhile, because a replacement may
@@ -84,7 +84,7 @@ func (c *Cluster) mayGoAhead(p *Pod, away []string) bool {
 	return c.canMove(p, away) && len(c.blockingBudgets(p)) == 0
 }
 
-// Cordoned reports whether none of the Nodes takes new pods.
+// Cordoned reports whether none of the Nodes is schedulable.
 func (c *Cluster) Cordoned(nodes []string) bool {
 	return !slices.ContainsFunc(nodes, func(name string) bool { return c.node(name).isSchedulable() })
 }

@@ -76,7 +76,7 @@ func awaitedPods(w *homelabv1.Workload, pods []*Pod) (awaited []*Pod, before int
 	}), len(w.GetNodes())
 }
 
-// States returns how far each workload is.
+// States returns the recovery state of each workload.
 func (c *Cluster) States(moved []*homelabv1.Workload) (states []*homelabv1.WorkloadState) {
 	all := c.podsByWorkload()
 	for _, w := range moved {
@@ -100,7 +100,7 @@ func (c *Cluster) expectedReady(w *homelabv1.Workload, pods []*Pod) int {
 		return min(*replicas, before)
 	}
 	uncreated := max(0, owner.Status.DesiredNumberScheduled-len(pods))
-	return min(len(awaited)+uncreated, before) // an operator may replace a pod only after its end
+	return min(len(awaited)+uncreated, before) // an operator may replace a pod only after it has terminated
 }
 
 func (c *Cluster) workloadState(w *homelabv1.Workload, all []*Pod) *homelabv1.WorkloadState {
@@ -124,7 +124,7 @@ func (c *Cluster) onlyNode(replicas []*Pod) string {
 	return nodes[0]
 }
 
-// whyMissing judges a workload that lacks a number of Ready pods.
+// whyMissing returns the recovery stage of a workload that lacks Ready pods, and the reason.
 func (c *Cluster) whyMissing(w *homelabv1.Workload, pods []*Pod, missing int) (homelabv1.Recovery, string) {
 	var starting, homeless, failing, ending []*Pod
 	for _, p := range pods {
@@ -181,7 +181,7 @@ func (c *Cluster) deservesRestart(p *Pod) bool {
 	})
 }
 
-// lacksNode reports whether no Node takes a pod, or its Node is down.
+// lacksNode reports whether a pod is unschedulable, or its Node is down.
 func (c *Cluster) lacksNode(p *Pod) bool {
 	if p.Spec.NodeName == "" {
 		return p.isUnschedulable()
@@ -189,7 +189,7 @@ func (c *Cluster) lacksNode(p *Pod) bool {
 	return !c.node(p.Spec.NodeName).isReady()
 }
 
-// whyNotServing says why a pod takes no requests.
+// whyNotServing says why a pod serves no requests.
 func (c *Cluster) whyNotServing(p *Pod) string {
 	if node := p.Spec.NodeName; node != "" && !c.node(node).isReady() {
 		return p.Metadata.Name + ": node " + node + " is not Ready"
@@ -204,7 +204,7 @@ func Awaited(states []*homelabv1.WorkloadState) []*homelabv1.WorkloadState {
 	})
 }
 
-// AnyStarting reports whether a pod of one of the workloads is on its way.
+// AnyStarting reports whether a pod of one of the workloads is starting.
 func AnyStarting(states []*homelabv1.WorkloadState) bool {
 	return slices.ContainsFunc(states, func(s *homelabv1.WorkloadState) bool { return s.GetRecovery() == Starting })
 }

@@ -14,11 +14,12 @@ const killTime = 10 * time.Second
 
 // RemainingPods are the pods that a drain has not removed yet, each as NAMESPACE/NAME.
 type RemainingPods struct {
-	// Kept are the pods whose eviction Budgets prevent. Ending are evicted. The Others can be evicted.
+	// Blocked are the pods whose eviction Budgets prevent. Terminating pods are already evicted. Evictable are all others.
 	Kept, Ending, Others []string
 	Budgets              []string
-	Evictions            []Change // of the Others
-	// UnderWay is true if one of them will go: its budget can open, its operator may lift that budget, or it is within its grace period.
+	Evictions            []Change // of the Evictable pods
+	// InProgress is true if one of the pods will leave: its budget can allow a disruption later, its operator may remove that budget,
+	// or the pod is within its grace period.
 	UnderWay bool
 }
 
@@ -56,7 +57,7 @@ func isSubset(some, all []string) bool {
 	return !slices.ContainsFunc(some, func(name string) bool { return !slices.Contains(all, name) })
 }
 
-// Pods returns all of them.
+// Pods returns all remaining pods.
 func (p RemainingPods) Pods() []string { return slices.Concat(p.Kept, p.Ending, p.Others) }
 
 // String says in one line which pods stay, and why.
@@ -74,7 +75,7 @@ func (p RemainingPods) String() string {
 	return strings.Join(parts, "; ")
 }
 
-// Advice returns a further line that says how to inspect the first budget, or "" if none keeps a pod.
+// Advice returns a further line that says how to inspect the first budget, or "" if no budget blocks an eviction.
 func (p RemainingPods) Advice() string {
 	if len(p.Budgets) == 0 {
 		return ""

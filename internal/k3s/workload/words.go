@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// Describe names a workload that is not back, and says why.
+// Describe names a workload that has not recovered, and says why.
 func Describe(s *homelabv1.WorkloadState) string {
 	return IDOf(s.GetWorkload()).String() + " (" + s.GetReason() + ")"
 }
@@ -25,7 +25,7 @@ func WaitingFor(states []*homelabv1.WorkloadState) string {
 	return text
 }
 
-// Outcome words the end of a wait in which nothing is awaited any more. needNode is empty if all workloads are back.
+// DescribeOutcome describes the result of a finished wait. needNode is empty if all workloads have recovered.
 func Outcome(states []*homelabv1.WorkloadState) (back, needNode string) {
 	var returned, waiting []string
 	for _, s := range states {
@@ -69,7 +69,7 @@ func ToSeePods(id ID) remediation.Way {
 	return remediation.OnHost("", "to see its pods", "kubectl -n %s get pods -o wide", id.Namespace)
 }
 
-// ToGoOnWithout returns the fix that lets changes continue although workloads are not back.
+// ToContinueWithout returns the fix that lets changes continue although workloads have not recovered.
 func ToGoOnWithout(paths ...string) remediation.Way {
 	return remediation.Resume.To("to continue without waiting for it", paths...)
 }
@@ -207,7 +207,7 @@ func withK3sLast(paths []string) []string {
 	return append(own, system...)
 }
 
-// BlockedByBudgets returns the pods that closed budgets keep.
+// BlockedByBudgets returns the pods of PodDisruptionBudgets that allow no disruptions.
 func BlockedByBudgets(budgets []*homelabv1.ClosedBudget) (s RemainingPods) {
 	for _, b := range budgets {
 		s.Budgets = append(s.Budgets, b.GetName())

@@ -11,9 +11,9 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// The gossip's share of "host off -> shown as unreachable": five hosts and a
-// controller, one host loses power, until the last of the others knows.
-// It helps to choose the timings. make bench measures the whole in a lab instead.
+// TestBenchDetection measures gossip's share of the time until a dead host is shown as unreachable. With five hosts and a
+// controller, one host loses power, and the time runs until all other peers know. The result helps to choose the timings.
+// make bench measures the whole time in a lab instead.
 func TestBenchDetection(t *testing.T) {
 	const rounds = 20
 	n := newNetwork(t)

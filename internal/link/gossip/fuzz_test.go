@@ -12,9 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// FuzzMeta: whoever has the key chooses a peer's name and what it tells of itself.
-// What comes of it is nobody, or somebody that a certificate could be of, with an
-// address that can be dialled or none.
+// FuzzMeta checks arbitrary peer names and metadata, which any process with the gossip key can choose. The peer must be ignored,
+// or have an identity that is valid in a certificate. Its address must be valid or empty.
 func FuzzMeta(f *testing.F) {
 	good, err := meta{RPC: "10.0.0.7:8400", Version: "v1.2.3", Started: 1795374472000}.encode()
 	if err != nil {

@@ -68,7 +68,7 @@ func (n *network) start(host int, role, name string, change ...func(*Config)) *p
 	return p
 }
 
-// stopGracefully stops it politely; again is nothing.
+// stopGracefully stops the process with a graceful leave. A second call does nothing.
 func (p *process) stopGracefully(t *testing.T) {
 	t.Helper()
 	p.stop()
@@ -80,13 +80,13 @@ func (p *process) stopGracefully(t *testing.T) {
 	}
 }
 
-// kill ends it without a word.
+// kill stops the process without notifying its peers.
 func (p *process) kill(t *testing.T) {
 	p.cable.cut.Store(true)
 	p.stopGracefully(t)
 }
 
-// waitForPeers waits until p sees what is wanted.
+// waitForPeers waits until the peers of p satisfy ok.
 func (p *process) waitForPeers(t *testing.T, what string, ok func([]Peer) bool) []Peer {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -121,8 +121,7 @@ func peerIsDead(name string) func([]Peer) bool {
 	return func(all []Peer) bool { p := peerNamed(all, name); return p.Name != "" && !p.Alive }
 }
 
-// cable is a network connection that can be cut: nothing comes or goes, and
-// nothing is refused.
+// cable is a network connection that can be cut. It then drops all traffic, and refuses no connection.
 type cable struct{ cut atomic.Bool }
 
 func (c *cable) attach(t memberlist.NodeAwareTransport) memberlist.NodeAwareTransport {
@@ -191,9 +190,9 @@ func TestPeersFindEachOther(t *testing.T) {
 	n := newNetwork(t)
 	before := time.Now()
 
-	// pve2 starts before its seed is there: it asks again.
+	// pve2 starts before its seed, so it must retry.
 	two := n.start(2, pki.RoleAgent, "pve2", func(c *Config) { c.Seeds = []string{n.ip(1)} })
-	ctl := n.start(3, pki.RoleController, "pve1") // a controller may be called as a host
+	ctl := n.start(3, pki.RoleController, "pve1") // a controller may have the name of a host
 	one := n.start(1, pki.RoleAgent, "pve1")
 	got := ctl.waitForPeers(t, "both agents", allAlive(2))
 	two.waitForPeers(t, "all", allAlive(2))
@@ -229,7 +228,7 @@ func TestPeerWithoutTheKeyCannotJoin(t *testing.T) {
 	one.waitForPeers(t, "pve2", allAlive(1))
 
 	stranger := n.start(66, pki.RoleAgent, "pve66", func(c *Config) { c.Keys = [][]byte{NewKey()} })
-	// One who sends without encrypting.
+	// This peer sends without encryption.
 	conf := memberlist.DefaultLANConfig()
 	conf.Name, conf.BindAddr, conf.AdvertiseAddr = "agent/pve67", n.ip(67), n.ip(67)
 	conf.Logger = newLogBridge(slog.New(slog.DiscardHandler))
@@ -244,8 +243,7 @@ func TestPeerWithoutTheKeyCannotJoin(t *testing.T) {
 		}
 	}
 
-	// Somebody with the key who comes later is there: time enough has passed
-	// for the strangers too.
+	// Once a later peer with the key has joined, the peers without it have had enough time too.
 	n.start(3, pki.RoleAgent, "pve3")
 	for _, p := range []*process{one, two} {
 		p.waitForPeers(t, "pve3 and no stranger", allAlive(2))
@@ -332,8 +330,7 @@ func TestPeerThatRestartsUnnoticedLearnsOfTheOthers(t *testing.T) {
 func restartUnnoticed(t *testing.T) time.Duration {
 	t.Helper()
 	n := newNetwork(t)
-	// The controller is the only one that the agents look for, and knows none of them
-	// after its start.
+	// The controller is the only seed of the agents, and knows none of them after its start.
 	alone := func(c *Config) { c.Seeds = []string{n.ip(9)} }
 	one := n.start(1, pki.RoleAgent, "pve1", alone)
 	two := n.start(2, pki.RoleAgent, "pve2", alone)
@@ -361,7 +358,7 @@ func TestBothSidesOfAPartitionMeetAgain(t *testing.T) {
 	for _, p := range []*process{one, two, three} {
 		p.waitForPeers(t, "all", allAlive(2))
 	}
-	two.cable.cut.Store(true) // it knows no seeds: only what it remembers
+	two.cable.cut.Store(true) // this peer has no seeds, only the peers that it remembers
 	one.waitForPeers(t, "pve2 gone", peerIsDead("pve2"))
 	two.waitForPeers(t, "all gone", func(all []Peer) bool { return peerIsDead("pve1")(all) && peerIsDead("pve3")(all) })
 	two.cable.cut.Store(false)
@@ -481,7 +478,7 @@ func TestKeysChangeWhileItRuns(t *testing.T) {
 	two.waitForPeers(t, "both", allAlive(1))
 
 	fresh := NewKey()
-	// Everybody can receive with the new one before anybody sends with it.
+	// All peers can decrypt with the new key before any peer encrypts with it.
 	for _, keys := range [][][]byte{{n.keys[0], fresh}, {fresh, n.keys[0]}, {fresh}} {
 		for _, p := range []*process{one, two} {
 			if err := p.SetKeys(keys); err != nil {
@@ -490,7 +487,7 @@ func TestKeysChangeWhileItRuns(t *testing.T) {
 		}
 	}
 
-	// Who has the old key alone is nobody now, who has the new one is somebody.
+	// A peer with only the old key can no longer join, and a peer with the new key can.
 	n.start(3, pki.RoleAgent, "old")
 	n.keys = [][]byte{fresh}
 	n.start(4, pki.RoleAgent, "new")

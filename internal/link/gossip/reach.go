@@ -38,7 +38,7 @@ func CheckReachable(ctx context.Context, address string) error {
 }
 
 // StateOf classifies the error from connecting to a peer that gossip considers dead. A refused
-// connection means that the host runs but its agent does not. Any other error means Silent. A nil
+// connection means that the host runs but its agent does not. Any other error means Unreachable. A nil
 // error means Online: the peer is up, and gossip is interrupted or late. StateOf also accepts
 // errors from gRPC calls.
 func StateOf(dialErr error) State {

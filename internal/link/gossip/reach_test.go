@@ -30,8 +30,7 @@ func TestClassify(t *testing.T) {
 	}
 }
 
-// The real thing: a port that is closed, one that is open, and one whose accept
-// queue is full, as that of a process that was stopped.
+// The test uses real ports: a closed one, an open one, and one with a full accept queue, as a stopped process has.
 func TestCheckReachableTellsOpenClosedAndHungPortsApart(t *testing.T) {
 	listen := func(backlog int) (int, string) {
 		fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)

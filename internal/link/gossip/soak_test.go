@@ -13,9 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// No host may be reported as unreachable because the machines are busy: five hosts and a
-// controller beside twice as many burning processes as there are processors.
-// HOMELAB_SOAK is how long, an hour unless said.
+// No host may be reported as unreachable because the machines are busy. The test runs five hosts and a
+// controller beside two busy loops for each CPU. HOMELAB_SOAK sets the duration, which defaults to an hour.
 func TestSoakGossip(t *testing.T) {
 	length := time.Hour
 	if s := os.Getenv("HOMELAB_SOAK"); s != "" {

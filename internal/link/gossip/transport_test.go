@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// listen is a transport of that host's.
+// listen returns a transport at the address of a host.
 func (n *network) listen(host int) *transport {
 	n.t.Helper()
 	ring, err := newKeyring(n.keys)
@@ -61,7 +61,7 @@ func TestTransportShutdownDoesNotBlockAndFreesThePort(t *testing.T) {
 	tr := newNetwork(t).listen(1)
 	address := tr.udp.LocalAddr().String()
 
-	// Somebody sends, and nobody reads.
+	// A peer sends data that is never read.
 	conn, err := tr.DialTimeout(address, 10*time.Second)
 	if err != nil {
 		t.Fatal(err)

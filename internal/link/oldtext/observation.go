@@ -29,7 +29,7 @@ func (o Observation) Stored() string {
 
 var storedHealth = regexp.MustCompile(`^(healthy|booting|unwell|standby|unknown)(?: \(([^)]*)\))?(?:: |$)`)
 
-// ParseObservation is the reverse of Stored. Any other text becomes the Reason.
+// ParseObservation is the inverse of StoredText. Any other text becomes the Reason.
 func ParseObservation(text string) Observation {
 	match := storedHealth.FindStringSubmatch(text)
 	if match == nil {

@@ -98,7 +98,7 @@ func ParkedReason(g *controllerv1.GuestStatus) string {
 	return strings.TrimPrefix(g.GetParked(), "parked: ")
 }
 
-// ParkedCause is ParkedReason without the advice.
+// RepairSuspendedCause is like RepairSuspendedReason, but omits the advice.
 func ParkedCause(g *controllerv1.GuestStatus) string {
 	if text, old := strings.CutPrefix(g.GetParked(), "parked: "); old {
 		cause, _, _ := strings.Cut(text, ";")

@@ -8,7 +8,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Each first message is as a release wrote it. Each second one has the value, and a text that says nothing.
+// In each pair, the first message is as an earlier release wrote it. The second has the value, and a meaningless text.
 func TestOldTextsAndValuesGiveTheSameFacts(t *testing.T) {
 	for _, result := range []*agentv1.StepResult{
 		{Text: "Node a takes no new pods, but was not drained completely: not evicted: home/web"},

@@ -131,7 +131,7 @@ func CSRKey(der []byte) (crypto.PublicKey, error) {
 	return req.PublicKey, nil
 }
 
-// LoadKeyPair is tls.LoadX509KeyPair for files that a user named, which may have no end.
+// LoadKeyPair is like tls.LoadX509KeyPair, but limits the size, because a file that a user named may be endless.
 func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	cert, err := textfile.ReadRaw(certFile)
 	if err != nil {

@@ -32,7 +32,7 @@ type Token struct {
 	Identity
 	// Root is the SHA-256 of the root's certificate in hex, see RootHash.
 	Root string
-	// Secret is known only to the holder of the token. Controllers store its SecretHash.
+	// Secret is stored only in the token. Controllers store its SecretHash.
 	Secret []byte
 }
 

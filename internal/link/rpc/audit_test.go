@@ -15,12 +15,12 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// auditRecorder is an auditor that keeps what it is told, as lines.
+// auditRecorder is an auditor that records each entry as a line.
 type auditRecorder struct {
 	mu    sync.Mutex
 	lines []string
 	more  chan struct{}
-	full  error // nothing more can be written
+	full  error // if set, writing an entry fails
 }
 
 func newAuditRecorder() *auditRecorder { return &auditRecorder{more: make(chan struct{}, 100)} }
@@ -48,7 +48,7 @@ func (k *auditRecorder) auditor() *rpc.Auditor {
 	}
 }
 
-// auditTestMethods makes the tests' own methods audited ones.
+// auditTestMethods marks the methods of the test service as audited.
 func auditTestMethods(t *testing.T) {
 	t.Helper()
 	for _, m := range []string{echo, flow} {
@@ -163,7 +163,7 @@ func TestDeniedCallsAreAuditedOnceAMinute(t *testing.T) {
 	}
 	<-k.more
 
-	// One of somebody else is told at once; it comes after all of the first.
+	// Another caller's denial is reported at once, after all denials of the first caller.
 	other := dial(t, rpc.Target{Address: addr, Credentials: f.creds(pki.RoleAgent, "pve2")})
 	_, err := call(t, other, echo, "x")
 	wantDenied(t, err, "")

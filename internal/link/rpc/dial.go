@@ -106,7 +106,7 @@ func Dial(t Target) (*grpc.ClientConn, error) {
 		grpc.WithChainStreamInterceptor(c.interceptStream),
 		// Otherwise a service config could come from DNS.
 		grpc.WithDisableServiceConfig(),
-		// Only client.unary retries calls. gRPC's transparent retries are safe, but a second retry
+		// Only client.interceptUnary retries calls. gRPC's transparent retries are safe, but a second retry
 		// mechanism would make the code harder to follow.
 		grpc.WithDisableRetry(),
 	)...)

@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// Caller is turned away before a call is made must be seen by somebody too.
+// A caller that is refused before it makes a call must appear in the log too.
 func TestEnrolmentLogsRefusedCallersOncePerReason(t *testing.T) {
 	f := newFleet(t, "home")
 	f.issue(pki.RoleController, "c1", time.Now())

@@ -29,8 +29,8 @@ type insideInfo struct{ id pki.Identity }
 // AuthType implements credentials.AuthInfo.
 func (insideInfo) AuthType() string { return "inside" }
 
-// insideCreds reads the identity that Inside.Client writes at the start of a connection. It can
-// trust that identity, because only Inside.Client can reach the server.
+// inProcessCreds reads the identity that InProcessServer.Client writes at the start of a connection. It can
+// trust that identity, because only InProcessServer.Client can reach the server.
 type insideCreds struct {
 	credentials.TransportCredentials
 }

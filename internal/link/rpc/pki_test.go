@@ -30,7 +30,7 @@ func (f *fleet) newIssuingCA(name string) *pki.CA {
 	return ca
 }
 
-// credsIssuedBy gives credentials that a CA issued.
+// credsIssuedBy returns credentials that a CA issued.
 func (f *fleet) credsIssuedBy(ca *pki.CA, role, name string) *rpc.Credentials {
 	f.t.Helper()
 	pair, err := ca.Issue(pki.Identity{Role: role, Name: name}, time.Hour, time.Now())
@@ -51,7 +51,7 @@ func TestCertificatesOfAllControllersAreOfOneFleet(t *testing.T) {
 
 	for _, creds := range []*rpc.Credentials{
 		f.credsIssuedBy(two, pki.RoleController, "c2"),
-		f.creds(pki.RoleAdmin, "me"), // of the root itself, as before there were two levels
+		f.creds(pki.RoleAdmin, "me"), // signed by the root itself, as before there were issuing CAs
 	} {
 		if got, err := call(t, dial(t, rpc.Target{Address: addr, Name: "pve1", Credentials: creds}), echo, "hello"); got != "hello" || err != nil {
 			t.Errorf("call as %s = %q, %v, want hello", creds.Identity(), got, err)
@@ -162,7 +162,7 @@ func adminURI(fleet string) *url.URL {
 	return pki.Identity{Fleet: fleet, Role: pki.RoleAdmin, Name: "me"}.URI()
 }
 
-// What X.509 lets pass and a fleet must not.
+// These chains are valid in X.509, but a fleet must refuse them.
 func TestValidChainsThatBreakFleetRulesAreRefused(t *testing.T) {
 	f := newFleet(t, "home")
 	addr := serve(t, f.credsIssuedBy(f.newIssuingCA("c1"), pki.RoleAgent, "pve1"), echoHandlers(), quiet)
@@ -228,7 +228,7 @@ func TestTheRootsKeyMayHaveAPassphrase(t *testing.T) {
 	}
 }
 
-// A root as they were made before there were issuing CAs.
+// The root has the form of releases without issuing CAs.
 func TestOldRootKeepsWorkingWithOneLevel(t *testing.T) {
 	f := newFleet(t, "home")
 	f.forge(f.ca, &x509.Certificate{

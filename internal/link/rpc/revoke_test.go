@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// serialOf is the serial number of the certificate that f.load finds.
+// serialOf returns the serial number of the certificate that f.load finds.
 func (f *fleet) serialOf(role, name string) string {
 	f.t.Helper()
 	cert, _ := readPair(f.t, f.path(role+"-"+name+".pem"), f.path(role+"-"+name+"-key.pem"))
@@ -47,7 +47,7 @@ func revoke(t *testing.T, c *rpc.Credentials, data []byte) {
 	}
 }
 
-// streamingHandlers is a server whose streams go on until their caller is gone.
+// streamingHandlers returns handlers whose streams continue until the caller disconnects.
 func streamingHandlers(ended chan<- struct{}) handlers {
 	h := echoHandlers()
 	h.stream = func(ctx context.Context, send func(string) error) error {
@@ -88,7 +88,7 @@ func TestServerDisconnectsRevokedCaller(t *testing.T) {
 	}
 
 	_, err = call(t, conn, echo, "")
-	for range 20 { // the first may still be on the connection that was cut
+	for range 20 { // the first call may still use the closed connection
 		if !errors.Is(err, errdefs.ErrUnavailable) {
 			break
 		}
@@ -140,7 +140,7 @@ func TestRevokingAnIssuingCARevokesItsCertificates(t *testing.T) {
 	revoke(t, server, signRevocations(t, kept, 1, pki.Serial(cert)))
 
 	_, err := call(t, conn, echo, "")
-	for range 20 { // the first may still be on the connection that was cut
+	for range 20 { // the first call may still use the closed connection
 		if !errors.Is(err, errdefs.ErrUnavailable) {
 			break
 		}
@@ -148,7 +148,7 @@ func TestRevokingAnIssuingCARevokesItsCertificates(t *testing.T) {
 	}
 	wantDenied(t, err, "refuses the certificate")
 
-	// Nor does a list that the lost one signs count from now on.
+	// A list that the revoked CA signs is refused from now on.
 	if _, err := server.SetRevocations(signRevocations(t, lost, 9)); !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("a list of the lost CA: %v", err)
 	}
@@ -173,7 +173,7 @@ func TestSetRevocationsAcceptsOnlyNewerListsOfTheFleet(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Signed with our CA's name by somebody who has not its key.
+	// This list is signed with our CA's name, but with another key.
 	swapped := signRevocations(t, other.newIssuingCA("c1"), 9)
 	block, _ := pem.Decode(swapped)
 	swapped = append(pem.EncodeToMemory(block), ca.Cert()...)
@@ -235,7 +235,7 @@ func TestRevocationListAppliesBeforeFirstCall(t *testing.T) {
 	_, err := call(t, dial(t, rpc.Target{Address: serve(t, again, echoHandlers(), quiet), Credentials: bad}), echo, "")
 	wantDenied(t, err, "refuses the certificate")
 
-	// A list that cannot be read is not taken for an empty one.
+	// An unreadable list must not count as an empty list.
 	if err := os.WriteFile(f.path("revocations.pem"), []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}

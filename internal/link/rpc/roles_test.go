@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// fleetMethods are the full names of all methods of the fleet's own services.
+// fleetMethods returns the full names of all methods of the fleet's own services.
 func fleetMethods() []string {
 	var methods []string
 	for _, pkg := range []protoreflect.FullName{"homelab.agent.v1", "homelab.controller.v1", "homelab.trust.v1"} {
@@ -20,7 +20,7 @@ func fleetMethods() []string {
 			for i := range f.Services().Len() {
 				s := f.Services().Get(i)
 				if s.FullName() == "homelab.trust.v1.EnrolService" {
-					continue // for strangers, and on a listener of its own: see enrol.go
+					continue // it serves unauthenticated callers on its own listener; see enrol.go
 				}
 				for j := range s.Methods().Len() {
 					methods = append(methods, "/"+string(s.FullName())+"/"+string(s.Methods().Get(j).Name()))

@@ -39,7 +39,7 @@ func newPeerCredentials(t interface{ Fatal(...any) }, dir string, cert, key, bun
 	return c
 }
 
-// crossSignedCA is an issuing CA with a certificate of another root too.
+// crossSignedCA returns the issuing CA with an additional certificate from another root.
 func crossSignedCA(t interface{ Fatal(...any) }, ca, root *pki.CA, now time.Time) *pki.CA {
 	cert, err := root.CrossSign(ca.Certificate(), 3650*days, now)
 	if err == nil {
@@ -82,7 +82,7 @@ func TestTrustBetweenTheStagesOfARootRotation(t *testing.T) {
 	for i, server := range stages {
 		addr := serve(t, of(i, pki.RoleAgent), echoHandlers(), quiet)
 		for j, client := range stages {
-			// Who has not renewed and who has dropped the old root do not meet on this port.
+			// A peer that has not renewed cannot connect on this port with a peer that has dropped the old root.
 			want := max(i, j) < 3 || min(i, j) >= 2
 			_, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: of(j, pki.RoleController)}), echo, "")
 			if want && err != nil {
@@ -158,7 +158,7 @@ func TestSetRootsAcceptsOnlyNewerCompatibleBundles(t *testing.T) {
 		})
 	}
 
-	// With a certificate that a controller gave along, a root may be new altogether.
+	// Together with a certificate from a controller, an entirely new root is accepted.
 	pair, err := issuing.ChainingTo([]*x509.Certificate{old}).Issue(id, time.Hour, now)
 	if err != nil {
 		t.Fatal(err)
@@ -197,7 +197,7 @@ func TestRenewalRepeatsUntilItChainsToAllRoots(t *testing.T) {
 	}
 	creds := newPeerCredentials(t, t.TempDir(), pair.Cert, pair.Key, pki.EncodeBundle(1, both))
 
-	known := [][]*x509.Certificate{old, old, both} // to whom it asks, one time after the other
+	known := [][]*x509.Certificate{old, old, both} // the roots that the controller knows at each renewal
 	var waits []time.Duration
 	renewal := rpc.Renewal{
 		Credentials: creds, Log: quiet,
@@ -250,7 +250,7 @@ func TestIssuingCAAcceptsOnlyItsOwnCertificates(t *testing.T) {
 		t.Error("who revokes one does not revoke the other")
 	}
 
-	// Its file has all, and a list that it signs is below the latest root.
+	// The CA's file has all its certificates, and a list that the CA signs chains to the latest root.
 	if err := both.Write(f.path("issuing.pem"), f.path("issuing.key")); err != nil {
 		t.Fatal(err)
 	}
@@ -321,9 +321,8 @@ func TestRootEndorsesNextRootAndFleetKeyEndorsesBoth(t *testing.T) {
 	}
 }
 
-// TestAHostThatWasOffComesBackWhateverHappenedMeanwhile: any number of rotations, with
-// any pauses between them, before and after the end of its certificate. It is not let in
-// when it is revoked or too late; and whoever has the keys of former roots never is.
+// A host that was off can renew after any number of rotations, with any pauses between them, before and after its
+// certificate expires. It is refused if it is revoked or too late. A caller with the key of a former root is always refused.
 func TestAHostThatWasOffComesBackWhateverHappenedMeanwhile(t *testing.T) {
 	folder := t.TempDir()
 	n := 0
@@ -448,8 +447,7 @@ func TestAHostThatWasOffComesBackWhateverHappenedMeanwhile(t *testing.T) {
 			}
 		}
 
-		// The thief has a former root and can make all that this could; his client trusts
-		// whoever answers.
+		// The attacker has a former root's key, and can sign anything with it. The attacker's client trusts any server.
 		thief := former[rapid.IntRange(0, len(former)-1).Draw(t, "stolen")]
 		forged, err := thief.NewIssuing("c0", 3650*days, now)
 		if err != nil {

@@ -142,7 +142,7 @@ func (f *fleet) creds(role, name string) *rpc.Credentials {
 	return f.load(role, name)
 }
 
-// expiredCreds has a certificate that ended long ago.
+// expiredCreds returns credentials whose certificate expired long ago.
 func (f *fleet) expiredCreds(role, name string) *rpc.Credentials {
 	f.t.Helper()
 	f.issue(role, name, time.Now().Add(-48*time.Hour))
@@ -212,7 +212,7 @@ func call(t *testing.T, conn *grpc.ClientConn, method, in string) (string, error
 	return out.GetValue(), err
 }
 
-// openFlow starts Flow.
+// openStream calls streamMethod.
 func openFlow(ctx context.Context, conn *grpc.ClientConn, in string) (grpc.ClientStream, error) {
 	s, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, flow)
 	if err != nil {
@@ -301,7 +301,7 @@ func (m *muffle) relay(ctx context.Context, near net.Conn) {
 			}
 			select {
 			case <-m.silent:
-				continue // swallowed
+				continue // dropped
 			default:
 			}
 			if _, err := to.Write(b[:n]); err != nil {

@@ -48,7 +48,7 @@ func TestRoleTableDecidesWhoMayCall(t *testing.T) {
 		{pki.RoleAgent, echo, false},
 		{pki.RoleAgent, look, false},
 		{pki.RoleController, flow, true},
-		{pki.RoleAdmin, secret, false}, // logServed, but in no table
+		{pki.RoleAdmin, secret, false}, // served, but not in the role table
 	} {
 		t.Run(c.role+c.method, func(t *testing.T) {
 			conn := dial(t, rpc.Target{Address: addr, Credentials: f.creds(c.role, "x")})
@@ -78,7 +78,7 @@ func TestServerStoppedBeforeServingEndsCleanly(t *testing.T) {
 	creds := f.creds(pki.RoleAgent, "pve1")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	for range 50 { // which of its goroutines comes first is chance
+	for range 50 { // the order of the server's goroutines is random
 		s, err := rpc.Listen(t.Context(), rpc.ServerConfig{Address: "127.0.0.1:0", Credentials: creds})
 		if err != nil {
 			t.Fatal(err)

@@ -12,9 +12,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// TestTextThatIsNotPlainIsStillSent: what a guest or a program prints goes into
-// answers; protobuf refuses the whole answer for one bad byte, and a terminal obeys
-// what is no text.
+// Responses contain the output of guests and programs. protobuf refuses a whole response for one invalid byte, and a
+// terminal obeys control characters.
 func TestTextThatIsNotPlainIsStillSent(t *testing.T) {
 	f := newFleet(t, "home")
 	h := echoHandlers()

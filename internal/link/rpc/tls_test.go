@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// wantDenied fails unless err is Denied, one line, and has all the parts.
+// wantDenied fails unless err is ErrDenied, has one line, and contains all the parts.
 func wantDenied(t *testing.T, err error, parts ...string) {
 	t.Helper()
 	if !errors.Is(err, errdefs.ErrDenied) {
@@ -52,13 +52,13 @@ func TestConnectionAuthorization(t *testing.T) {
 	})
 
 	t.Run("our certificate is of another CA", func(t *testing.T) {
-		// It trusts the fleet's CA, but was issued by another.
+		// This client trusts the fleet's CA, but another CA issued its certificate.
 		other.issue(pki.RoleAdmin, "stranger", time.Now())
 		creds, err := rpc.LoadTLS(f.path("ca.pem"), other.path("admin-stranger.pem"), other.path("admin-stranger-key.pem"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		for range 20 { // the server's refusal comes after our handshake: no luck involved
+		for range 20 { // the server refuses after our handshake, so repeat to rule out lucky timing
 			_, err = call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echo, "")
 			wantDenied(t, err, "agent at "+addr+" refuses the certificate", "unknown certificate authority", "openssl x509")
 			if !rpc.IsOtherRoot(err) {
@@ -101,8 +101,7 @@ func TestConnectionAuthorization(t *testing.T) {
 	})
 }
 
-// What gRPC's client of ours would not send: no certificate, an expired one,
-// an older TLS.
+// The test sends what our own gRPC client would not: no certificate, an expired certificate, and an older TLS version.
 func TestServerRefusesByItself(t *testing.T) {
 	f := newFleet(t, "home")
 	log := new(buffer)
@@ -165,7 +164,7 @@ func TestNewFilesAreUsedWithoutRestart(t *testing.T) {
 	if _, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echo, ""); err != nil {
 		t.Fatal(err)
 	}
-	// A broken file does not end what works.
+	// After a file breaks, the last good credentials stay in use.
 	if err := os.WriteFile(f.path("admin-me.pem"), []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}

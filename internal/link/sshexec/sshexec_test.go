@@ -21,8 +21,8 @@ import (
 
 var say = ErrorTexts{StartTimeout: "slow", StartFailed: "not begun", Timeout: "late", Disconnected: "lost"}
 
-// connect gives a client of s over a pipe, which a bubble of synctest can wait for. Once
-// off is set nothing comes from the server any more, as when its power is cut.
+// connect returns a client of s over a pipe, which a synctest bubble can wait for. Once
+// off is set, the server sends nothing more, as after a power cut.
 func connect(t *testing.T, s *sshtest.Server) (client *ssh.Client, off *atomic.Bool) {
 	t.Helper()
 	key := sshtest.NewKey(t)
@@ -103,8 +103,7 @@ func TestCommandHasInputOutputAndExitCode(t *testing.T) {
 	}
 }
 
-// x/crypto/ssh gives a signal's number; if it ceased to, a command that was killed would
-// have ended well.
+// x/crypto/ssh reports a signal's number. If it stopped doing so, a killed command would count as successful.
 func TestSignalBecomesShellExitCode(t *testing.T) {
 	for name, want := range map[string]int{"TERM": 143, "KILL": 137, "unheard of": 128} {
 		s := sshtest.Start(t)
@@ -122,7 +121,7 @@ func TestSignalBecomesShellExitCode(t *testing.T) {
 
 func TestRunReturnsWithinItsTimeouts(t *testing.T) {
 	for name, tc := range map[string]struct {
-		before, during bool // its power is cut
+		before, during bool // when the server loses power
 		limit, takes   time.Duration
 		word           string
 		closed         bool
@@ -134,7 +133,7 @@ func TestRunReturnsWithinItsTimeouts(t *testing.T) {
 		"and does not let go":                   {during: true, limit: 12 * time.Second, takes: 12*time.Second + closeTimeout, word: "late", closed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := sshtest.Start(t) // its port is none of the bubble's
+			s := sshtest.Start(t) // its listener is outside the synctest bubble
 			synctest.Test(t, func(t *testing.T) {
 				over := make(chan struct{})
 				defer close(over)
@@ -185,7 +184,7 @@ func TestOutputKeepsTheFirstBytesAndTakesAll(t *testing.T) {
 	}
 }
 
-// deaf is a connection that has ended and never says so, also when it is closed.
+// hungConn is a dead connection that never reports its end, even after Close.
 type deaf struct{ ssh.Conn }
 
 func (deaf) OpenChannel(string, []byte) (ssh.Channel, <-chan *ssh.Request, error) { select {} }

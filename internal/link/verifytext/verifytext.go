@@ -36,7 +36,7 @@ var (
 	exited   = regexp.MustCompile(`: exit -?\d+$`)
 )
 
-// NamesPlace reports whether the first line of a text names commands by their place. It then quotes none.
+// NamesSpecKey reports whether the first line of a text names commands by their key in the Spec. Such a line quotes no command.
 func NamesPlace(text string) bool {
 	first, _, _ := strings.Cut(text, "\n")
 	return place.MatchString(first)
@@ -50,7 +50,7 @@ func Reason(line string) string {
 	return Failed
 }
 
-// ReasonOfAnyStep is Reason for a record that does not say which step has failed.
+// RedactReasonOfAnyStep is like RedactReason, for a record that does not say which step has failed.
 func ReasonOfAnyStep(line string) string {
 	if exited.MatchString(line) {
 		return Reason(line)

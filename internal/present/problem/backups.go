@@ -12,7 +12,7 @@ import (
 // backupOverdue is the age of an overdue backup. A controller writes one each day, and checks that each hour.
 const backupOverdue = 27 * time.Hour
 
-// BackupPlaces has the word for each kind of place, in ids and in JSON.
+// BackupDestinations has the word for each kind of destination, in ids and in JSON.
 var BackupPlaces = map[controllerv1.BackupPlaceKind]string{
 	controllerv1.BackupPlaceKind_BACKUP_PLACE_KIND_CONTROLLER: "controller",
 	controllerv1.BackupPlaceKind_BACKUP_PLACE_KIND_HOSTS:      "hosts",
@@ -20,7 +20,7 @@ var BackupPlaces = map[controllerv1.BackupPlaceKind]string{
 	controllerv1.BackupPlaceKind_BACKUP_PLACE_KIND_S3:         "s3",
 }
 
-// judgeBackup adds a place whose last backup has failed, or is too old.
+// judgeBackup adds a destination whose last backup has failed, or is too old.
 func (j *judge) judgeBackup(b *controllerv1.BackupStatus) {
 	at := timeOf(b.GetAt())
 	if b.GetFailed() == "" && (at.IsZero() || j.now.Sub(at) < backupOverdue) {

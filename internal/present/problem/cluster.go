@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// judgeCluster adds the problems of the k3s cluster, and lists below them the nodes that only suffer from them.
+// judgeCluster adds the problems of the k3s cluster, and lists the affected nodes below those problems.
 func (j *judge) judgeCluster() {
 	c := j.status.GetCluster()
 	if c == nil {
@@ -33,7 +33,7 @@ func (j *judge) judgeCluster() {
 	j.addFindings(c, outage)
 	j.judgeRehearsal(c.GetRehearsal())
 
-	// A run passes through such states, and ends them.
+	// Such states are temporary during a run.
 	if j.status.GetRun() != 0 && slices.ContainsFunc(j.allGuests(), (*controllerv1.GuestStatus).GetBusy) {
 		for _, p := range j.all[first:] {
 			if !j.wasKnownBefore(p) && p.Cause == "" {

@@ -14,7 +14,7 @@ import (
 
 var startController = hostCommandFix("the controller's host", "to start it", "systemctl restart hl-controller")
 
-// Unanswered returns the list of somebody who gets no status. reason says why, and since is the last answer.
+// OfUnreachableController returns the list for a client that gets no status. reason says why, and since is the time of the last answer.
 func Unanswered(reason string, since time.Time) List {
 	return List{{
 		Kind: ControllerSilent, Subject: Subject{Type: Controller}, Severity: Critical, Since: since,
@@ -23,7 +23,7 @@ func Unanswered(reason string, since time.Time) List {
 	}}
 }
 
-// OfClient returns the problem of an hlctl that has another version than its controller, if it has.
+// OfClient returns a problem if hlctl and its controller have different versions.
 func OfClient(client, controller string) List {
 	if version.Same(client, controller) {
 		return nil

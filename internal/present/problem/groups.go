@@ -20,8 +20,8 @@ const (
 	CheckChanges      Check = "changes"
 )
 
-// Topic groups the kinds that are states of one incident: an unreachable host whose agent is then gone is no news. The
-// store keeps open incidents by topic.
+// Topic groups the kinds that are states of one incident. For example, an unreachable host that returns without its agent is
+// not a new incident. The store keeps open incidents by topic.
 type Topic string
 
 // The topics that several kinds share. Every other kind is a topic of its own.

@@ -76,7 +76,7 @@ func (j *judge) add(kind Kind, about Subject, fix remediation.Way, title string,
 	return p
 }
 
-// addAdvised is add for a problem whose fixes the planner chooses.
+// addAdvised is like add, for a problem whose fixes the planner chooses.
 func (j *judge) addAdvised(kind Kind, about Subject, title string, args ...any) *Problem {
 	p := j.add(kind, about, seePlan, title, args...)
 	j.takeAdvice(p)
@@ -93,7 +93,7 @@ func (j *judge) takeAdvice(p *Problem) bool {
 	return len(ways) > 0
 }
 
-// bestAdvice returns the planner's first fix for a problem, or the zero Way.
+// bestAdvice returns the planner's first fix for a problem, or the zero Fix.
 func (j *judge) bestAdvice(p *Problem) remediation.Way {
 	return append(j.advice(p), remediation.Way{})[0]
 }
@@ -120,8 +120,7 @@ func (j *judge) rootCause(p *Problem) *Problem {
 	return p
 }
 
-// blame lists p below its cause, which may be nil. It is no more severe than that, and what follows from something
-// intended is intended too.
+// blame lists p below its cause, which may be nil. p is no more severe than its cause, and is intended if the cause is intended.
 func (j *judge) blame(p, cause *Problem) {
 	if cause == nil || p.Cause != "" || j.rootCause(cause) == p {
 		return

@@ -14,7 +14,7 @@ type KindInfo struct {
 	Severity Severity // the usual one
 	// Delay is how long the problem must last before people are notified.
 	Delay time.Duration
-	// Meaning and WayOut are Markdown for docs/reference/troubleshooting.md.
+	// Meaning and Fix are Markdown for docs/reference/troubleshooting.md.
 	Meaning, WayOut string
 }
 

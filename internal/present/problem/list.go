@@ -119,8 +119,8 @@ func (l List) Roots() []Entry {
 	return entries
 }
 
-// dropLaterFixes leaves out the commands that cannot help before the root has ended, or that the root has already.
-// Only the failures that make up an outage of the cluster keep their own.
+// dropLaterFixes removes the commands that cannot help before the root is resolved, or that the root has already.
+// Only the failures that make up an outage of the cluster keep their own fixes.
 func (e *Entry) dropLaterFixes() {
 	for i := range e.Below {
 		p := &e.Below[i]

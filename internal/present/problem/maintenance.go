@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// mostMissedWindows is how many windows may leave a guest out before that is a problem.
+// maxMissedWindows is how many windows may skip a guest before that is a problem.
 const mostMissedWindows = 2
 
 // judgeOverdueReboot adds the problem of a host that is not back from its reboot in time.

@@ -19,7 +19,7 @@ type Severity int
 // The severities, in ascending order.
 const (
 	None     Severity = iota // there is no problem
-	Info                     // nothing is broken: somebody wants it so, or it ends by itself
+	Info                     // nothing is broken: the state is intended, or resolves itself
 	Warning                  // everything works, but something will fail, or can fail too easily
 	Critical                 // something is down
 )
@@ -60,7 +60,7 @@ type Problem struct {
 	Kind     Kind
 	Subject  Subject
 	Severity Severity
-	// Spec is the Spec that has the problem, if the fleet has several. Label is that Spec's, see the function.
+	// Spec is the Spec that has the problem, if the fleet has several. Label is that Spec's label; see the function Label.
 	Spec, Label string
 	// Since is when the problem began, or when the controller first saw it. It is zero if unknown.
 	Since time.Time

@@ -20,7 +20,7 @@ var (
 
 // voters holds why the guests that count in the quorum do not vote. The controller counts them.
 type voters struct {
-	faults  []*Problem // as far as nobody intended them
+	faults  []*Problem // the unintended reasons
 	excuses []*Problem // the intended reasons, and boots
 	standby []string   // stopped because the Spec says so
 }
@@ -57,7 +57,7 @@ func (j *judge) voters() (v voters) {
 	return v
 }
 
-// areExplained reports whether all voters that fail are off on purpose, or on their way.
+// areExplained reports whether all failing voters are stopped on purpose, or starting.
 func (v voters) areExplained() bool { return len(v.faults) == 0 && len(v.excuses)+len(v.standby) > 0 }
 
 // isBeingRepaired reports whether a run works on a voter.

@@ -42,7 +42,7 @@ func AllGuests(status *controllerv1.StatusResponse) []*controllerv1.GuestStatus 
 	return all
 }
 
-// NameAmongSeveral returns the name of a status's Spec if the fleet has others too. Otherwise nobody needs to say it.
+// NameAmongSeveral returns the name of a status's Spec if the fleet has several Specs, and otherwise "".
 func NameAmongSeveral(s *controllerv1.StatusResponse) string {
 	if !s.GetSpecState().GetOneOfSeveral() {
 		return ""
@@ -102,7 +102,7 @@ func (j *judge) judgeSpec(s *controllerv1.StatusResponse) {
 	}
 }
 
-// fileOf returns the file that a Spec was applied from. One from a pipe has none.
+// fileOf returns the file that a Spec was applied from. A Spec from a pipe has no file.
 func fileOf(s *controllerv1.SpecState) string {
 	switch file := s.GetFile(); {
 	case file == "":
@@ -147,7 +147,7 @@ func (j *judge) noteWaitingHeal(s *controllerv1.SpecState) {
 	}
 }
 
-// judgeFailedGoal adds a goal that has failed. One of a window has its own problem.
+// judgeFailedGoal adds a goal that has failed. The goal of an update window has its own problem.
 func (j *judge) judgeFailedGoal(s *controllerv1.SpecState) {
 	goal := s.GetFailedGoal()
 	ways := remediation.Of(goal.GetWaysOut())

@@ -46,7 +46,7 @@ func (j *judge) judgeWindow(s *controllerv1.SpecState) {
 	}
 }
 
-// judgeWorkloads adds the workloads that a run has moved, and that have not come back.
+// judgeWorkloads adds the workloads that a run has moved, and that have not recovered.
 func (j *judge) judgeWorkloads(s *controllerv1.SpecState) {
 	for _, missing := range s.GetMissingWorkloads() {
 		id := workload.IDOf(missing.GetWorkload())

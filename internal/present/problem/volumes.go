@@ -58,7 +58,7 @@ func (j *judge) addMissingVolume(m *controllerv1.MissingVolume) {
 	}
 }
 
-// refillFix is the fix for a missing volume that no disk of ours brings back.
+// refillFix returns the fix for a missing volume that none of our disks can restore.
 func refillFix(m *controllerv1.MissingVolume) remediation.Way {
 	if m.GetNodeGone() {
 		return remediation.Manual("if you have a backup of the files, restore them into a new claim")

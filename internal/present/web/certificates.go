@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/present/problem"
 )
 
-// certificateRow is one certificate of the fleet.
+// certificateRow is one certificate of the fleet. Holder is the user or daemon that it identifies.
 type certificateRow struct {
 	Holder, Role, Issuer, Ends, Left, Serial string
 	State                                    state

@@ -13,7 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// goalController has a goal whose first part is run 7, and whose second part, run 8, still runs.
+// goalController has a goal whose first phase is run 7, and whose second phase, run 8, still runs.
 type goalController struct {
 	*fakeController
 	stopped string

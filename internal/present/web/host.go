@@ -83,7 +83,7 @@ func newHostView(r *report, h *homelabv1.HostStatus, admin bool, now time.Time) 
 	switch {
 	case !problem.Answers(h):
 		v.LastSeen = formatTime(timeOf(o.GetAt()), now)
-	case admin && h.GetDrained() == nil && r.GetFleet() != "": // the problem of a drained host offers the way back
+	case admin && h.GetDrained() == nil && r.GetFleet() != "": // the problem of a drained host offers to undrain it
 		v.Actions = []link{planButton("drain", name)}
 	}
 

@@ -33,7 +33,7 @@ type operation struct {
 	target  target
 	title   string // %s is the target
 	button  string
-	goal    bool // it continues without the dashboard, even if it has only one part
+	goal    bool // it continues without the dashboard, even if it has only one phase
 }
 
 // operations are by the name that links use.
@@ -184,14 +184,14 @@ func (s *site) requestPlan(ctx context.Context, a selection) (proposal, error) {
 	case !resp.GetCarriesGoals():
 		err = errdefs.Errorf(errdefs.ErrUnsupported, "this controller is too old to run a restore from the dashboard; %v", remediation.Restore.To("type", a.Target()))
 	case !resp.GetPlan().GetForgetsCluster() && !slices.ContainsFunc(resp.GetPlan().GetNotes(), isBlocking):
-		// An interrupted restore has no old cluster left to end, so only its second part runs.
+		// An interrupted restore has no old cluster left to stop, so only its second phase runs.
 		req.Operation = nil
 		resp, err = s.Client.Plan(ctx, req)
 	}
 	return proposal{req, resp.GetPlan()}, err
 }
 
-// mayBeNamed reports whether a text may be the Spec with a name. One with faults may, so that the user sees them.
+// mayBeNamed reports whether a text may be the Spec with that name. A text with faults counts, so that the user sees the faults.
 func mayBeNamed(text []byte, name string) bool {
 	sp, _ := spec.Parse("", text)
 	return sp == nil || sp.Name == name

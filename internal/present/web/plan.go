@@ -22,12 +22,12 @@ type planView struct {
 	Digest, NewSpec string
 	// Spec describes how this Spec differs from the Spec that was applied last; empty if it does not.
 	Spec string
-	// Groups are the steps of the plan, and Later those of a part that follows. First and Next are then their headings.
+	// Groups are the steps of the plan, and Later those of the next phase. First and Next are then their headings.
 	Groups, Later []planGroup
 	First, Next   string
 	// Warnings are consequences of the plan. Notes say what it leaves alone.
 	Warnings, Notes []runNote
-	// Instead are gentler ways than the plan's recreations.
+	// Instead are less disruptive alternatives to the plan's recreations.
 	Instead         []link
 	Unchanged       int
 	Steps, Destroys int
@@ -151,7 +151,7 @@ func newPlanView(a selection, offer proposal) *planView {
 	return v
 }
 
-// recreatedGuests returns the guests that a plan destroys and creates again, in either of its parts.
+// recreatedGuests returns the guests that a plan destroys and creates again, in either of its phases.
 func recreatedGuests(p *homelabv1.Plan) []string {
 	names := slices.Clone(p.GetNext().GetRecreates())
 	for _, part := range []*homelabv1.Plan{p, p.GetNext().GetPreview()} {

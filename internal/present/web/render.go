@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// The limits of the calls for one page: usually, and while the controller does not answer.
+// The timeouts of the calls for one page: usually, and while the controller is unreachable.
 const (
 	viewTimeout    = 2 * time.Minute
 	oldViewTimeout = 3 * time.Second

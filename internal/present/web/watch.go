@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// statusEvery is how often the hosts are observed while a page is open. runsEvery is how often the watcher
+	// statusEvery is how often the hosts are observed while a page is open. runsInterval is how often the watcher
 	// checks for a new run, which is cheap.
 	statusEvery = 2 * time.Second
 	runsEvery   = 300 * time.Millisecond
@@ -24,7 +24,7 @@ const (
 	recheckEvery = 5 * time.Second
 	// statusTimeout is the timeout of one Status call. The controller gives up on hosts that hang before that.
 	statusTimeout = time.Minute
-	// oldAfter is the age from which a status is old. A host that hangs delays a status by only a few seconds.
+	// staleAfter is the age from which a status is stale. A host that hangs delays a status by only a few seconds.
 	oldAfter = 15 * time.Second
 	// pageTimeout is how long a new page waits for a status.
 	pageTimeout = 8 * time.Second

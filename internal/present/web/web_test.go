@@ -27,7 +27,7 @@ var noon = time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
 
 func at(ago time.Duration) *timestamppb.Timestamp { return timestamppb.New(noon.Add(-ago)) }
 
-// fleetOf is a fleet of healthy guests, some on each host.
+// fleetOf returns a fleet of healthy guests, some on each host.
 func fleetOf(hosts, guests int) *controllerv1.StatusResponse {
 	resp := &controllerv1.StatusResponse{Fleet: "home", Version: "1.0", At: at(0)}
 	for h := range hosts {
@@ -147,7 +147,7 @@ func (f *fakeController) ListAudit(context.Context, *controllerv1.ListAuditReque
 	return &controllerv1.ListAuditResponse{Entries: []*controllerv1.AuditEntry{{Time: at(time.Minute), Who: "admin@laptop", Method: "apply", What: "recreate guest k3s-2", Result: "ok", Count: 1}}}, nil
 }
 
-// parts is a stream of what was prepared.
+// fakeStream is a stream of prepared messages.
 type parts[T any] struct {
 	grpc.ClientStream
 	left []*T
@@ -260,7 +260,7 @@ func TestHealthyFleetShowsOnlyThatItIsHealthy(t *testing.T) {
 	wantNoTexts(t, page, "data-kind")
 }
 
-// Its guests are unknown, and nobody has to do anything about them.
+// The guests of a disabled host are unknown, and need no action.
 func TestDisabledHostIsNoProblem(t *testing.T) {
 	f := &fakeController{status: fleetOf(4, 4)}
 	f.status.Hosts[3].State = homelabv1.HostState_HOST_STATE_DISABLED

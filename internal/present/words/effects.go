@@ -68,7 +68,7 @@ var ofAction = func() map[homelabv1.Action]*Effect {
 // OfAction returns the effect of a single action, or nil if it has none.
 func OfAction(a homelabv1.Action) *Effect { return ofAction[a] }
 
-// All are the effects by importance, with destructions first. Rename and TakeBack are not among them.
+// All are the effects by importance, with destructions first. Rename and Reclaim are not among them.
 var All = func() (all []*Effect) {
 	before := map[homelabv1.Action]*Effect{
 		homelabv1.Action_ACTION_DESTROY: Recreate, homelabv1.Action_ACTION_LEAVE: Rejoin, homelabv1.Action_ACTION_STOP: Restart, homelabv1.Action_ACTION_HOST_INSTALL: hostUpgrade,

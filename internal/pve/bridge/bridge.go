@@ -85,7 +85,7 @@ func List(bridges []*homelabv1.Bridge) string {
 	return strings.Join(words, ", ")
 }
 
-// TagsTwice returns why a network's tag is wrong on a bridge whose ports add that tag themselves, in the form of Refusal, or "".
+// WhyDoubleTagged returns why a network's tag is wrong on a bridge whose ports add that tag themselves, in the form of WhyRefused, or "".
 // Proxmox accepts such an interface, so a guest that has one may still start. A port's name shows its VLAN: eno1.10 or vlan10.
 func TagsTwice(b *homelabv1.Bridge, vlan int) string {
 	if vlan == 0 || len(b.GetPorts()) == 0 {

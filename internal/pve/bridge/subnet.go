@@ -10,6 +10,6 @@ func TakesGuests(subnet netip.Prefix) bool {
 
 // IsHostAddress reports whether a machine in the IPv4 subnet can have the address.
 func IsHostAddress(subnet netip.Prefix, a netip.Addr) bool {
-	// The broadcast address is the one whose successor is outside the subnet.
+	// The broadcast address is the last address of the subnet.
 	return subnet.Contains(a) && a != subnet.Masked().Addr() && subnet.Contains(a.Next())
 }

@@ -2,8 +2,7 @@ package mark
 
 import "testing"
 
-// FuzzMark: what stands in a VM's description is anybody's. It is a mark of ours only
-// when it is the very one that was made.
+// FuzzMark checks that only the exact mark that we made verifies, because anybody can edit a VM's description.
 func FuzzMark(f *testing.F) {
 	key, err := NewKey(make([]byte, KeySize))
 	if err != nil {
@@ -22,7 +21,7 @@ func FuzzMark(f *testing.F) {
 			t.Fatalf("%q verifies and is %+v, %v", text, m, parsed)
 		}
 		if _, err := Verify(key, "home", "k3s-1", 202, "u", text); err == nil {
-			// The one that was made for that VMID would have to be guessed.
+			// The fuzzer would have had to guess the mark for that VMID.
 			t.Fatalf("%q is of VM 202 too", text)
 		}
 

@@ -26,7 +26,7 @@ func key(t testing.TB, fill byte) mark.Key {
 }
 
 func TestMarkIsStable(t *testing.T) {
-	// Marks stand in descriptions for years: the text must never change.
+	// Marks stay in descriptions for years, so the text must never change.
 	got := mark.Make(key(t, 7), "homelab", "k3s-1", 201, uuid, 1)
 	if want := "hl1:homelab:k3s-1:1:07763146170885089039fa7da642ce60"; got != want {
 		t.Errorf("mark %s, want %s", got, want)
@@ -161,8 +161,7 @@ func TestKeysDoNotPrint(t *testing.T) {
 	}
 }
 
-// TestDiskRetentionComesOnlyFromMark: a name with another time is another name, of which the
-// mark does not verify.
+// The expiry is a part of the name, so the mark does not verify with another expiry.
 func TestDiskRetentionComesOnlyFromMark(t *testing.T) {
 	until := time.Unix(1_767_139_200, 0)
 	want := mark.Kept{Guest: "web", Until: until, UUID: uuid}

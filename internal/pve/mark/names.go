@@ -56,7 +56,7 @@ func (k Kept) Name() string {
 	return name
 }
 
-// KeptOf decodes a name that Kept.Name produced. ok is false for any other name.
+// ParseRetainedDisk decodes a name that RetainedDisk.Name produced. ok is false for any other name.
 func KeptOf(name string) (k Kept, ok bool) {
 	rest, ok := strings.CutPrefix(name, retainedPrefix)
 	if !ok {

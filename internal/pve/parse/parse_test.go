@@ -41,7 +41,7 @@ func TestConfigurationsGolden(t *testing.T) {
 	checkGolden(t, "configurations.golden", b.String())
 }
 
-// TestFailuresGolden says of every recorded failure what kind it is and why.
+// TestFailuresGolden checks the kind and the reason of every recorded failure.
 func TestFailuresGolden(t *testing.T) {
 	var b strings.Builder
 	for _, tr := range allTranscripts(t) {
@@ -175,7 +175,7 @@ func TestVolumesTellTheirOwner(t *testing.T) {
 		"local-lvm:vm-201-data":       201,
 		"local-zfs:subvol-7-disk-0":   7,
 		"local:100/notes.txt":         0,
-		// What a disk stands on after a snapshot, with snapshot-as-volume-chain.
+		// The backing file of a disk after a snapshot, with snapshot-as-volume-chain.
 		"local:100/snap-before-vm-100-disk-0.qcow2":                0,
 		"lvm:snap_vm-100-disk-0_before.qcow2":                      0,
 		"local:backup/vzdump-qemu-201-2026_12_01-01_00_00.vma.zst": 0,
@@ -308,8 +308,7 @@ acl:1:/vms:ann@pve:PVEVMAdmin:
 	}
 }
 
-// TestLatestLineOfGuestCounts: after an upgrade those of the older release stay for
-// minutes.
+// After an upgrade of Proxmox, the lines of the older release remain for minutes.
 func TestLatestLineOfGuestCounts(t *testing.T) {
 	running := parse.RunningGuests([]byte("pve2.3-vm/101:9:a:running:0:1795379477:1\npve-vm-9.0/101:0:a:stopped:0:1795379487:1\n" +
 		"pve-vm-9.0/102:9:b:running:0:1795379487:1\npve2.3-vm/102:0:b:stopped:0:1795379477:1\npve2.3-vm/103:9:c:running:0:1795379477:1:0.1:2048:700\n"))
@@ -584,8 +583,7 @@ func FuzzVM(f *testing.F) {
 	})
 }
 
-// FuzzOutputs: what Proxmox's programs write, other files of it, and what a guest agent
-// answers.
+// FuzzOutputs fuzzes the parsers of Proxmox's command output and other files, and of the QEMU guest agent's responses.
 func FuzzOutputs(f *testing.F) {
 	for _, s := range []string{
 		"Name Type Status Total Used Available %\nlocal dir active 100 1 99 1.00%\n", "Volid Format Type Size VMID\nlocal:1/x.raw raw images 1 100\n",

@@ -91,7 +91,7 @@ func EndedTasks(text []byte) []EndedTask {
 	return all
 }
 
-// stopping and starting list the task types that stop a VM, and that start or create one.
+// stopTasks and startTasks list the task types that stop a VM, and that start or create one.
 var (
 	stopping = []string{"qmstop", "qmshutdown", "qmsuspend"}
 	starting = []string{"qmstart", "qmresume", "qmreboot", "qmcreate"}

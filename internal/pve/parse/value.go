@@ -19,7 +19,7 @@ var defaults = map[string]string{
 	"discard": "ignore", "migrate_downtime": "0.1", "shares": "1000",
 }
 
-// unnamed holds the property whose name may be left out, by setting without its number.
+// unnamed holds the property whose name may be omitted, by setting without its number.
 var unnamed = map[string]string{
 	"cpu": "cputype", "vga": "type", "watchdog": "model", "rng": "source", "virtiofs": "dirid", "tpmstate": "file",
 	"amd-sev": "type", "intel-tdx": "type",
@@ -101,7 +101,7 @@ func canonicalSpelling(name, value string) string {
 	return value
 }
 
-// sortedItems returns the sorted members of a list.
+// sortedItems returns the sorted items of a list.
 func sortedItems(list string) []string {
 	all := strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ';' || r == ' ' })
 	slices.Sort(all)

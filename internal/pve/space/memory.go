@@ -32,8 +32,8 @@ func Pinned(hw *homelabv1.Hardware) bool {
 	return hw.GetOptions()["hugepages"] != "" || len(hw.GetPci()) > 0
 }
 
-// Balloon returns the memory in bytes that Proxmox takes back from a VM when its host runs short: all above the
-// setting balloon. It takes none with shares 0, and none from a VM with a PCI device, whose memory is pinned.
+// BalloonBytes returns the memory that Proxmox reclaims from a VM when its host runs short: all above the
+// setting balloon. Proxmox reclaims none with shares 0, and none from a VM with a PCI device, whose memory is pinned.
 func Balloon(hw *homelabv1.Hardware) int64 {
 	least, _ := strconv.ParseInt(cmp.Or(hw.GetOptions()["balloon"], "0"), 10, 32) // MiB; 0 without ballooning
 	if least <= 0 || hw.GetOptions()["shares"] == "0" || Pinned(hw) {
@@ -42,7 +42,7 @@ func Balloon(hw *homelabv1.Hardware) int64 {
 	return max(hw.GetMemoryBytes()-least<<20, 0)
 }
 
-// Balloons adds up Balloon of the VMs that run or start with their host, except for one. It omits VMs with pending
+// TotalBalloonBytes adds up BalloonBytes of the VMs that run or start with their host, except for one. It omits VMs with pending
 // changes, which may run with other settings.
 func Balloons(vms []*homelabv1.VirtualMachine, except int32) (bytes int64) {
 	for _, vm := range vms {

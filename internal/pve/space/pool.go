@@ -53,7 +53,7 @@ func ExtendMetadata(p *homelabv1.ThinPool) string {
 	return fmt.Sprintf("lvextend --poolmetadatasize +%dM %s", max(p.GetMetadataBytes()>>20, 4), p.GetName())
 }
 
-// Exhausted reports whether a storage has next to no room. A share of its size would not tell, because the size of a ZFS
+// IsExhausted reports whether a storage has almost no free space. A percentage would not show that, because the size of a ZFS
 // dataset shrinks as others grow.
 func Exhausted(s *homelabv1.Storage) bool {
 	return fact.IsYes(s.GetSpaceKnown()) && s.GetTotalBytes() > 0 && s.GetFreeBytes() < 16<<20

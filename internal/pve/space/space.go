@@ -1,7 +1,6 @@
-// Package space calculates how much storage a new disk needs, how much an old disk frees, and how much
-// memory ballooning frees. The
-// planner, the agent and the driver share it, so that one of them never refuses to create a VM
-// after another has allowed its predecessor to be destroyed. The package is pure.
+// Package space calculates how much storage a new disk needs, how much an old disk frees, and how much memory ballooning frees.
+// The planner, the agent and the driver share it, so that one of them never refuses to create a VM
+// after another has allowed the old VM to be destroyed. The package is pure.
 package space
 
 import homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -21,7 +20,7 @@ func Provisioning(thin bool) homelabv1.Provisioning {
 	return homelabv1.Provisioning_PROVISIONING_THICK
 }
 
-// OfVM returns the bytes that a new VM's disks need on each storage. linked and image are as for SystemDisk.
+// NeededByVM returns the bytes that a new VM's disks need on each storage. linked and image are as for NeededBySystemDisk.
 func OfVM(hw *homelabv1.Hardware, linked bool, image int64, of func(storage string) homelabv1.Provisioning) map[string]int64 {
 	system := hw.GetSystemDisk()
 	need := map[string]int64{system.GetStorage(): SystemDisk(of(system.GetStorage()), linked, system.GetSizeBytes(), image)}
@@ -52,9 +51,9 @@ func bytesNeeded(p homelabv1.Provisioning, size, content int64) int64 {
 	return size
 }
 
-// Freed returns the bytes that destroying a VM's disk is sure to free. A thin disk or a linked
+// FreedByDisk returns the bytes that destroying a VM's disk is sure to free. A thin disk or a linked
 // clone frees only what was written, and on most storages Proxmox does not report that amount.
-// Freed returns 0 for those.
+// FreedByDisk returns 0 for those.
 func Freed(st *homelabv1.Storage, vm *homelabv1.VirtualMachine, d *homelabv1.Disk) int64 {
 	thick := st.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THICK || st.GetType() == "lvm"
 	if !thick || vm.GetLinkedClone() {

@@ -93,7 +93,8 @@ func Roomiest(candidates []*homelabv1.Storage) *homelabv1.Storage {
 	return active[slices.IndexFunc(active, func(s *homelabv1.Storage) bool { return s.GetFreeBytes() >= most-max(0, most/20) })]
 }
 
-// Choose returns the roomiest candidate for each key of a host's storage section. It omits a key without an active one.
+// Choose returns the candidate with the most free space for each key of a host's storage section. It omits a key without an
+// active candidate.
 func Choose(host *homelabv1.Observation) map[string]string {
 	images := Roomiest(ForImages(host))
 	chosen := map[string]string{}

@@ -39,7 +39,7 @@ func TestFileIsReplacedAtomicallyWithoutLeftovers(t *testing.T) {
 		t.Error("a folder was replaced by a file")
 	}
 
-	for range 2 { // removed already is removed
+	for range 2 { // removing a missing file succeeds
 		if err := durable.Remove(path); err != nil {
 			t.Error(err)
 		}

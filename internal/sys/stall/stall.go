@@ -17,7 +17,7 @@ import (
 // ShortTimeout is how long a probe of a storage's folder may take. Proxmox allows the same.
 const ShortTimeout = 2 * time.Second
 
-// LongTimeout is the limit for an access that may have to wake a disk.
+// LongTimeout is the timeout of an access that may have to wake a disk.
 const LongTimeout = 20 * time.Second
 
 // ErrHangs ends the error of a call that did not return in time. That error is also ErrUnavailable.
@@ -28,11 +28,11 @@ type call struct {
 	done  chan struct{}
 }
 
-// overdue has, for each folder, a *call that was given up and has not returned.
+// overdue has, for each folder, a *call that has timed out and has not returned.
 var overdue sync.Map
 
-// Call returns the result of access, or ErrHangs after limit. access then goes on, so it must write to nothing that the
-// caller uses. While an earlier call for the folder hangs, the limit counts from the start of that call.
+// Call returns the result of access, or ErrHangs after the timeout. access then continues, so it must write to nothing that the
+// caller uses. While an earlier call for the folder hangs, the timeout counts from the start of that call.
 func Call[T any](folder string, limit time.Duration, access func() (T, error)) (none T, _ error) {
 	if earlier, ok := overdue.Load(folder); ok {
 		if !earlier.(*call).endsWithin(limit) {
@@ -79,12 +79,12 @@ func (c *call) endsWithin(limit time.Duration) bool {
 	}
 }
 
-// Hangs reports whether a folder does not answer within limit. One that is missing answers.
+// Hangs reports whether a folder does not respond within the timeout. A missing folder does not hang.
 func Hangs(folder string, limit time.Duration) bool {
 	return errors.Is(Do(folder, limit, func() error { return Reach(folder) }), ErrHangs)
 }
 
-// Reach returns an error unless there is a folder at the path. It has no limit. It opens the folder, because NFS answers
+// ProbeFolder returns an error unless there is a folder at the path. It has no timeout. It opens the folder, because NFS answers
 // a stat from its cache.
 func Reach(folder string) error {
 	f, err := os.Open(folder)

@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	// Patience is how long a run waits for a host, a guest, Kubernetes or etcd that does not answer. Until then, a
-	// timeout is neither yes nor no. Observations have shorter limits.
+	// UnreachableTimeout is how long a run waits for a host, a guest, Kubernetes or etcd that does not answer. Until then, a
+	// request that times out is neither yes nor no. Observations have shorter timeouts.
 	Patience = 2 * time.Minute
-	// Forever is the limit of a wait that only its context ends.
+	// Forever is the timeout of a wait that only its context can cancel.
 	Forever time.Duration = math.MaxInt64
 )
 
-// Until calls holds at once, and again after each interval, until it returns true. Until returns false if the limit passes
+// Until calls condition at once, and again after each interval, until it returns true. Until returns false if the timeout expires
 // or ctx ends first. It does not interrupt a call.
 func Until(ctx context.Context, interval, limit time.Duration, holds func() bool) bool {
 	return Poll{Interval: func() time.Duration { return interval }, Limit: limit}.Until(ctx, holds)

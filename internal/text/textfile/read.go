@@ -63,7 +63,7 @@ func ReadFrom(r io.Reader, name string, limit int64) ([]byte, error) {
 	return data, nil
 }
 
-// openWithTimeout is os.Open with a time limit for named pipes, where os.Open waits until there is a writer.
+// openWithTimeout is like os.Open, with a timeout for named pipes, where os.Open waits until there is a writer.
 func openWithTimeout(name string, wait time.Duration) (*os.File, error) {
 	if info, err := os.Stat(name); err != nil || info.Mode()&fs.ModeNamedPipe == 0 {
 		return os.Open(name)

@@ -1,4 +1,4 @@
-// Package window reads a time that returns every week, such as "sun 03:00-06:00 Europe/Berlin".
+// Package window parses a weekly time window, such as "sun 03:00-06:00 Europe/Berlin".
 package window
 
 import (
@@ -61,7 +61,7 @@ func (w *Window) Next(now time.Time) (opens, closes time.Time) {
 	}
 }
 
-// Describe words Next, so that a person sees how the text was read: "opens next on Sun 2027-01-03 at 03:00 (UTC+01:00), for 3 h".
+// Describe formats Next, so that the user sees how the text was parsed: "opens next on Sun 2027-01-03 at 03:00 (UTC+01:00), for 3 h".
 func (w *Window) Describe(now time.Time) string {
 	opens, closes := w.Next(now)
 	state := "opens next on"

@@ -50,7 +50,7 @@ var theSchema = sync.OnceValue(func() schema {
 })
 
 // Check validates a configuration against cloud-init's schema. It skips keys without a value, which
-// only remove a default (see Config.Over).
+// only remove a default (see Config.MergeOver).
 //
 // cloud-init itself only logs what its schema finds. So Check returns errors for what its modules
 // cannot read, and warnings for the rest. It corrects root where the schema's form means the same:

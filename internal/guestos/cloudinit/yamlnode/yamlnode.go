@@ -147,7 +147,7 @@ func Rewritten(n *yaml.Node) bool {
 	return n.Kind == yaml.ScalarNode && n.Style&quoted == 0 && boolOrNumber.MatchString(n.Value) && !printedAlike.MatchString(n.Value)
 }
 
-// Quote makes a scalar the text that was written.
+// Quote turns a scalar into a string with the same text.
 func Quote(n *yaml.Node) {
 	n.Tag = "!!str"
 	n.Style = yaml.SingleQuotedStyle
@@ -186,7 +186,7 @@ func Without(n *yaml.Node, drop func(key, value *yaml.Node) bool) *yaml.Node {
 
 var placeholder = regexp.MustCompile(`\{\{.*\}\}|\$\{[A-Za-z_][^}]*\}`)
 
-// Unfilled is the warning for the result of Placeholder.
+// PlaceholderWarning is the warning for the result of FindPlaceholder.
 const Unfilled = "contains a template placeholder, which is not expanded; write the actual value"
 
 // Placeholder returns the first text in n that has a variable of Ansible or Terraform, or nil.

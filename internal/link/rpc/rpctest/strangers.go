@@ -80,7 +80,7 @@ func (s Server) dial(t *testing.T, creds credentials.TransportCredentials) *grpc
 	return conn
 }
 
-// call is send on a connection of its own.
+// call is like send, but uses a new connection.
 func (s Server) call(t *testing.T, creds credentials.TransportCredentials, method string, message []byte) *status.Status {
 	t.Helper()
 	conn := s.dial(t, creds)

@@ -114,7 +114,7 @@ func (f *Fleet) Signal(n int, signal, reason string) {
 	}
 }
 
-// PowerOff ends the VMs, before etcd has noticed.
+// PowerOff stops the VMs, before etcd has noticed.
 func (f *Fleet) PowerOff(guests ...int) {
 	for _, n := range guests {
 		f.Signal(n, "stopped", "stopped: crashed, or shut down from inside the VM")
@@ -129,7 +129,7 @@ func (f *Fleet) PowerOff(guests ...int) {
 	}
 }
 
-// Crash ends the VMs.
+// Crash simulates a crash of the VMs.
 func (f *Fleet) Crash(guests ...int) {
 	f.PowerOff(guests...)
 	for _, n := range guests {
@@ -137,7 +137,7 @@ func (f *Fleet) Crash(guests ...int) {
 	}
 }
 
-// Stop is hlctl guests stop.
+// Stop simulates hlctl guests stop.
 func (f *Fleet) Stop(guests ...int) {
 	f.Crash(guests...)
 	for _, n := range guests {
@@ -167,7 +167,7 @@ func (f *Fleet) HostOff(hosts ...int) {
 	}
 }
 
-// Drain is hlctl hosts drain.
+// Drain simulates hlctl hosts drain.
 func (f *Fleet) Drain(n int) {
 	h := f.Host(n)
 	g := f.Guest(n)
@@ -191,7 +191,7 @@ func (f *Fleet) Run(guests ...int) {
 	}
 }
 
-// Destroy is the end of hlctl destroy.
+// Destroy simulates a finished hlctl destroy.
 func (f *Fleet) Destroy() {
 	for _, g := range f.Status.GetGuests() {
 		g.Health = controllerv1.Health_HEALTH_UNKNOWN
@@ -206,7 +206,7 @@ func (f *Fleet) Destroy() {
 	f.Status.Cluster = &controllerv1.ClusterStatus{Api: fact.Unknownf("no server runs"), Etcd: fact.Unknownf("no server runs")}
 }
 
-// Silence makes the cluster answer nothing, for a reason that etcd does not tell.
+// MakeClusterUnreachable makes the cluster stop responding, for a reason that etcd does not report.
 func (f *Fleet) Silence() {
 	const reason = "k3s-3: nodes: no answer in time"
 	c := f.Status.GetCluster()
