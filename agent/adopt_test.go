@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// TestAdoptWritesMarkAndAuthorizesAgent: and nothing else is changed.
+// An adoption changes nothing but the mark and the authorized keys.
 func TestAdoptWritesMarkAndAuthorizesAgent(t *testing.T) {
 	w := newWorld(t)
 	vm := newRunningVM(w)

@@ -24,8 +24,8 @@ const folderMarker = ".homelab-backups"
 // maxCredentials is the largest credentials file, in bytes.
 const maxCredentials = 64 << 10
 
-// openBackupPlace opens an off-site place, or the agent's own folder if p is nil. It returns ErrRefused if this host is
-// not set up for the place.
+// openBackupDestination opens an off-site destination, or the agent's own folder if p is nil. It returns ErrRefused if this
+// host is not set up for the destination.
 func (s *Service) openBackupPlace(p *homelabv1.BackupPlace) (backup.Place, error) {
 	switch {
 	case p == nil:
@@ -95,7 +95,7 @@ func (s *Service) KeepBackup(stream agentv1.AgentService_KeepBackupServer) error
 	return stream.SendAndClose(&agentv1.KeepBackupResponse{})
 }
 
-// ListBackups lists the backups on this host, or in an off-site place.
+// ListBackups lists the backups on this host, or at an off-site destination.
 func (s *Service) ListBackups(ctx context.Context, req *agentv1.ListBackupsRequest) (*agentv1.ListBackupsResponse, error) {
 	if err := checkFields(req); err != nil {
 		return nil, err

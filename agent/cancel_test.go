@@ -13,8 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// What only waits ends with the call that asked for it, and the guest is free for the next
-// step: a boot, a soak, and a member that is waited for until its k3s has started.
+// A step that only waits is cancelled with its call, which frees the guest for the next step. Such steps are a boot, a soak,
+// and the wait for a node's k3s to start.
 func TestWaitingStepsAreCancelledWithTheirCall(t *testing.T) {
 	for name, request := range map[string]func(*testing.T, *world) *agentv1.RunRequest{
 		"boot": func(_ *testing.T, w *world) *agentv1.RunRequest { return w.request(bootStep) },
@@ -64,7 +64,7 @@ func TestWaitingStepsAreCancelledWithTheirCall(t *testing.T) {
 	}
 }
 
-// waitStream tells when its step is said to only wait.
+// waitStream signals when its step reports that it only waits.
 type waitStream struct {
 	stream
 	waits chan struct{}

@@ -53,7 +53,7 @@ func TestUpgradeCheckReportsMissingFilesAndSpace(t *testing.T) {
 	lacks("no binary", req(), "host pve1: ", "does not exist", "(k3s.source.binary)", "scp "+binary+" root@pve1:"+binary)
 	w.writeFile("../files/k3s", "v1.34.1+k3s1")
 	lacks("that of another version", req(), binary+" on host pve1 is not k3s "+release)
-	w.writeFile("../files/k3s", strings.Repeat("x", 1<<20-3)+release) // over the edge of what is read at once
+	w.writeFile("../files/k3s", strings.Repeat("x", 1<<20-3)+release) // the version spans the boundary between two reads
 	lacks("all is there", req())
 
 	free = "900000"

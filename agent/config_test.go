@@ -23,7 +23,7 @@ gossipKeys: gossip.keys
 state: state
 `
 
-// loadConfigText reads a configuration from a file of its own, and gives its folder too.
+// loadConfigText writes text to a temporary file and loads it. It also returns the file's folder.
 func loadConfigText(t *testing.T, text string) (Config, string, error) {
 	t.Helper()
 	dir := t.TempDir()

@@ -90,7 +90,7 @@ func TestFetchCreateAndStartAreIdempotent(t *testing.T) {
 		}
 	}
 
-	// A user-data that would be another one today is not written again.
+	// Existing user-data is not rewritten, even if its content would now differ.
 	again := w.request(createStep)
 	again.Want.AuthorizedKeys = append(again.Want.AuthorizedKeys, "ssh-ed25519 BBBB new")
 	for _, req := range []*agentv1.RunRequest{w.request(fetchStep), again, w.request(startStep)} {
@@ -162,12 +162,11 @@ func TestCreateChecksPreconditionsBeforeAnyChange(t *testing.T) {
 
 var errKilled = errdefs.Errorf(errdefs.ErrUnavailable, "the driver exited during the call")
 
-// wasKilled tells whether a step ended by that. What it left half-built has no kind.
+// wasKilled reports whether a step failed with errKilled. It compares text, because the error for a half-built VM has no kind.
 func wasKilled(err error) bool { return err != nil && strings.Contains(err.Error(), errKilled.Error()) }
 
-// TestInterruptedCreateConverges cuts a create off at each of its boundaries,
-// with a foreign volume of that VMID lying there, kills the agent, and does what
-// the planner would do next.
+// TestInterruptedCreateConverges interrupts a create at each of its boundaries, while a foreign volume with that VMID exists.
+// It then kills the agent, and does what the planner would do next.
 func TestInterruptedCreateConverges(t *testing.T) {
 	const foreign = "local:201/vm-201-disk-9.raw"
 	for _, where := range []string{"before create", "half-built", "created"} {
@@ -182,7 +181,7 @@ func TestInterruptedCreateConverges(t *testing.T) {
 				return nil
 			}
 
-			// What is half-built is not tried again before it is rolled back.
+			// A half-built VM must be rolled back before the create is retried.
 			_, err := w.do(w.request(createStep))
 			if !wasKilled(err) {
 				t.Fatalf("create: got %v, want the kill", err)
@@ -250,7 +249,7 @@ func TestRollbackNeedsAnIntent(t *testing.T) {
 	}
 	expect.None(t, "calls", s.calls())
 
-	// Another guest's unfinished create is not this one's to undo.
+	// The rollback must not undo another guest's unfinished create.
 	if err := w.svc.intents.Write(&homelabv1.Intent{Identity: &homelabv1.Identity{Fleet: "home", Guest: "k3s-9", Vmid: 201}}); err != nil {
 		t.Fatal(err)
 	}
@@ -292,9 +291,8 @@ func TestDamagedIntentPreventsAgentStart(t *testing.T) {
 	}
 }
 
-// TestRollbackFreesOnlyWhatItSawHalfBuilt: a person cleared the
-// half-built VM away and used the VMID since; what lies there now is not ours,
-// although it was not there when the create began.
+// A user has removed the half-built VM and reused the VMID. The present volumes are not ours, although they did not exist when
+// the create began.
 func TestRollbackFreesOnlyWhatItSawHalfBuilt(t *testing.T) {
 	const foreign = "local:201/vm-201-disk-0.raw"
 	w := newWorld(t)
@@ -315,7 +313,7 @@ func TestRollbackFreesOnlyWhatItSawHalfBuilt(t *testing.T) {
 	expect.None(t, "intents", w.svc.intents.List())
 }
 
-// TestInterruptedRollbackResumes: between the VM's end and its volumes'.
+// The rollback is interrupted after the VM is destroyed, and before its volumes are freed.
 func TestInterruptedRollbackResumes(t *testing.T) {
 	w := newWorld(t)
 	if err := w.svc.intents.Write(&homelabv1.Intent{Identity: w.want().GetIdentity(), Step: "create/pve1/k3s-1", VolumesBefore: []string{"before"}}); err != nil {

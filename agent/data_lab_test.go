@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// volumeFile is the file of guest 1's volume in a slot of a VM, on its simulated host.
+// volumeFile returns the path of the volume in a slot of a VM, on the simulated host of guest 1.
 func (l *lab) volumeFile(vmid int32, slot string) string {
 	l.t.Helper()
 	r, err := l.agents[0].driver.Inspect(l.t.Context(), vmid)
@@ -27,7 +27,7 @@ func (l *lab) volumeFile(vmid int32, slot string) string {
 	return filepath.Join(l.dir, "hosts/pve1/root/var/lib/vz/images", strings.TrimPrefix(volid, "local:"))
 }
 
-// TestRecreateKeepsGuestData by the real driver on a simulated host.
+// TestRecreateKeepsGuestData uses the real driver on a simulated host.
 func TestRecreateKeepsGuestData(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)

@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// removeDataDisk takes the data disk away from guest k3s-1's VM, as a detach has.
+// removeDataDisk removes the data disk from guest k3s-1's VM, as a detach does.
 func (w *world) removeDataDisk() {
 	vm := w.hyp.vms[201]
 	w.hyp.release(201, vm.GetVolumes()[1].GetVolid())
@@ -29,7 +29,7 @@ func (w *world) removeDataDisk() {
 func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 	for _, tc := range []struct {
 		name, want string
-		purge      bool // also refused when the guest goes for good
+		purge      bool // also refused when the guest is deleted permanently
 		turn       func(*world, *agentv1.RunRequest)
 	}{
 		{
@@ -142,8 +142,7 @@ func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 	}
 }
 
-// TestMemoryOfDestroyedVMIsAvailableToReplacement: one that starts with its host is counted
-// although it is stopped.
+// The memory of a VM that starts with its host is counted even while the VM is stopped.
 func TestMemoryOfDestroyedVMIsAvailableToReplacement(t *testing.T) {
 	w := newDataWorld(t)
 	w.removeDataDisk()
@@ -193,7 +192,7 @@ func TestDestroyFreesLeftoverVolumesByName(t *testing.T) {
 	_, err = w.do(w.recreateRequest(createStep))
 	expect.ErrorOf(t, "a create over what is left", err, errdefs.ErrRefused, "leftovers of the interrupted deletion")
 
-	// The step itself goes on, as a rollback would.
+	// Repeating the step finishes the work, as a rollback would.
 	s, err := w.do(w.recreateRequest(destroyStep))
 	if err != nil {
 		t.Fatalf("destroy: %v", err)
@@ -214,8 +213,7 @@ func TestDestroyFreesLeftoverVolumesByName(t *testing.T) {
 	}
 }
 
-// TestRollbackOfDestroyNeverDestroysVM: neither the one that is whole after
-// all, nor what came to its VMID since.
+// The rollback spares both a VM that turns out to be intact, and another VM that has taken the VMID since.
 func TestRollbackOfDestroyNeverDestroysVM(t *testing.T) {
 	begun := func(t *testing.T) *world {
 		w := newDataWorld(t)
@@ -230,7 +228,7 @@ func TestRollbackOfDestroyNeverDestroysVM(t *testing.T) {
 	_, err := w.do(w.recreateRequest(rollbackStep))
 	expect.ErrorOf(t, "rollback", err, errdefs.ErrRefused, "VM 201 is complete")
 
-	// It runs again: the intent is of no use any more, and would be wrong later.
+	// Once the VM runs again, the intent is obsolete, and would mislead a later step.
 	start := w.recreateRequest(startStep)
 	start.Want.Identity = w.want().GetIdentity()
 	_, err = w.do(start)
@@ -273,7 +271,7 @@ func TestRollbackOfDestroyNeverDestroysVM(t *testing.T) {
 		}
 	}
 
-	// What cannot be seen decides nothing.
+	// Nothing is decided while the state is unknown.
 	w = begun(t)
 	delete(w.hyp.vms, 201)
 	w.hyp.unseen = true
@@ -457,8 +455,7 @@ func TestOrphansAreOursOnlyByAnOpenIntent(t *testing.T) {
 	}
 }
 
-// TestNamedLeftoversAreFreed: a person cleared a half-built VM away, and
-// then asked for what was left of it to go.
+// A user has removed a half-built VM, and then asks to free its leftover volumes.
 func TestNamedLeftoversAreFreed(t *testing.T) {
 	w := newWorld(t)
 	write := func() {
@@ -491,8 +488,7 @@ func TestNamedLeftoversAreFreed(t *testing.T) {
 	expect.None(t, "intents", w.svc.intents.List())
 }
 
-// TestDetachRemovesTheRemainsOfAnEarlierPlaceholder: its destruction was cut off, and then the
-// guest is recreated again.
+// The destruction of the placeholder VM was interrupted, and then the guest is recreated again.
 func TestDetachRemovesTheRemainsOfAnEarlierPlaceholder(t *testing.T) {
 	for _, vm := range []*homelabv1.VirtualMachine{
 		nil, {Vmid: 290, HalfBuilt: true, Lock: "destroyed", Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes("")},

@@ -21,17 +21,17 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// enroller is a controller's service for those without a certificate.
+// enroller is a fake of the controller's enrolment service, for callers without a certificate.
 type enroller struct {
 	trustv1.UnimplementedEnrolServiceServer
 	p *fleetCA
-	// as is whose certificate is given, whatever was asked for.
+	// issueAs is the identity in the issued certificate, regardless of the request.
 	as    pki.Identity
 	life  time.Duration
 	roots []byte
 	list  []byte
 	creds *rpc.Credentials
-	// issuing signs what is renewed; nil is the fleet's root.
+	// issuing signs renewed certificates. If it is nil, the fleet's root does.
 	issuing *pki.CA
 }
 
@@ -61,8 +61,7 @@ func (e *enroller) trust() *trustv1.Trust {
 	return &trustv1.Trust{Roots: e.roots, Revocations: e.list, GossipKeys: [][]byte{bytes.Repeat([]byte{7}, 32)}}
 }
 
-// serveEnrolment serves e and returns where; as says with what, instead of a certificate of the
-// root.
+// serveEnrolment serves e and returns its address. as replaces the server's credentials, which the root issues by default.
 func (p *fleetCA) serveEnrolment(e *enroller, as ...func() *rpc.Credentials) string {
 	p.t.Helper()
 	e.p, e.life, e.creds = p, time.Hour, p.credentialsFor(pki.RoleController, "c1")
@@ -104,8 +103,7 @@ func (p *fleetCA) token(role string) string {
 	return token.Text()
 }
 
-// A controller that gives something else than the token is for is not believed: what
-// is written is what the token says, or nothing.
+// The agent rejects an answer that does not match the token, and then writes no file.
 func TestEnrolRejectsWrongTokensAndCertificates(t *testing.T) {
 	p := newFleet(t)
 	stranger := newFleet(t)
@@ -177,7 +175,7 @@ func TestEnrolKeepsExistingConfigAndKey(t *testing.T) {
 		t.Error("the key has changed, want it kept")
 	}
 
-	// It knows who is revoked before it ever starts.
+	// The agent has the revocation list before its first start.
 	creds, err := rpc.LoadTLS(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "agent.pem"), filepath.Join(dir, "agent.key"))
 	if err != nil {
 		t.Fatal(err)
@@ -199,7 +197,7 @@ func TestEnrolKeepsExistingConfigAndKey(t *testing.T) {
 	}
 }
 
-// The package brings a configuration in which everything is a comment.
+// The package installs a configuration file that has only comments.
 func TestEnrolFillsInPackagedConfig(t *testing.T) {
 	p := newFleet(t)
 	at := p.serveEnrolment(&enroller{as: pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, list: p.revocationList(5, "abc")})
@@ -256,7 +254,7 @@ func TestEnrolFillsInPackagedConfig(t *testing.T) {
 
 func TestCertificateThatExpiredWhileHostWasOffIsRenewedFirst(t *testing.T) {
 	p := newFleet(t)
-	// It ended twenty minutes ago.
+	// The certificate expired twenty minutes ago.
 	pair, err := p.ca.Issue(pki.Identity{Fleet: "home", Role: pki.RoleAgent, Name: "pve1"}, 10*time.Minute, time.Now().Add(-30*time.Minute))
 	if err != nil {
 		t.Fatal(err)
@@ -274,7 +272,7 @@ func TestCertificateThatExpiredWhileHostWasOffIsRenewedFirst(t *testing.T) {
 
 	tr, cfg := p.newTrust(creds)
 	at := p.serveEnrolment(&enroller{list: p.revocationList(3, "abc")})
-	tr.refreshAtStartup(t.Context()) // it knows nobody yet
+	tr.refreshAtStartup(t.Context()) // the agent knows no controller yet
 	const gone = "127.0.0.1:1"
 	if err := tr.storeControllers(knownController{Name: "c0", Address: gone}, knownController{Name: "c9", Address: gone, Enrol: gone}, knownController{Name: "c1", Address: gone, Enrol: at}); err != nil {
 		t.Fatal(err)
@@ -299,7 +297,7 @@ func TestCertificateThatExpiredWhileHostWasOffIsRenewedFirst(t *testing.T) {
 		t.Errorf("first byte of the gossip key = %v, want 7", keys[0][0])
 	}
 
-	// Nobody to ask is an error, and no wait.
+	// Without a known controller, the call fails at once.
 	lonely, _ := p.newTrust(p.credentialsFor(pki.RoleAgent, "pve2"))
 	if err := lonely.renew(t.Context()); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("renew: got %v, want ErrUnavailable", err)

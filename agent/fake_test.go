@@ -26,8 +26,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
 )
 
-// hypervisor is a driver that behaves, in memory: identities are compared,
-// creates leave what real ones leave when they are cut off.
+// hypervisor is an in-memory driver. It compares identities, and an interrupted create leaves the same remains as a real one.
 type hypervisor struct {
 	mu      sync.Mutex
 	vms     map[int32]*homelabv1.VirtualMachine
@@ -35,22 +34,21 @@ type hypervisor struct {
 	cluster []*homelabv1.ClusterVmid
 	guests  int64 // memory of other guests in bytes
 	unseen  bool  // the VMs cannot be listed
-	// at is called at each boundary of a mutating call; its error ends the call
-	// there, as the death of the plugin does.
+	// atBoundary is called at each boundary of a mutating call. An error aborts the call there, like a crash of the plugin.
 	at    func(where string) error
 	calls []string
 	exec  func(*driverv1.ExecRequest) (*driverv1.ExecResponse, error)
-	// data is what is on the data disks, by volume: it goes with the volume.
+	// data is the content of the data disks, by volume. It is deleted with the volume.
 	data map[string]string
-	// hangs makes guests not shut down when they are asked.
+	// hangs makes guests ignore a shutdown request.
 	hangs bool
 	// stops are the Stop calls: shutdown or stop.
 	stops []string
-	// stopTimeout is the time limit of the last of them.
+	// stopTimeout is the timeout of the last Stop call.
 	stopTimeout time.Duration
 	// unlisted are storages that cannot be listed, with the reason.
 	unlisted map[string]string
-	// forbids is why the VM would not be destroyed, and checked who asked for it last.
+	// destroyErr is the result of CheckDestroy, and checked is its last request.
 	forbids error
 	checked *driverv1.CheckDestroyRequest
 }
@@ -104,7 +102,7 @@ func (h *hypervisor) Inspect(_ context.Context, vmid int32) (*driverv1.InspectRe
 	return r, nil
 }
 
-// recordCall notes a qm call and reports it.
+// recordCall records a qm call and reports it.
 func (h *hypervisor) recordCall(report driver.Report, args ...string) {
 	h.calls = append(h.calls, args[0])
 	report(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_CALL, Call: &homelabv1.Call{Program: "qm", Args: args, Mutating: true}})
@@ -171,7 +169,7 @@ type world struct {
 	cfg  Config
 	hyp  *hypervisor
 	svc  *Service
-	stop context.CancelFunc // ends the agent
+	stop context.CancelFunc // stops the agent
 	over chan struct{}
 	run  int64
 }
@@ -205,7 +203,7 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-// imageFile is the content of a small disk image.
+// imageFile returns the content of a small disk image.
 func imageFile() []byte {
 	b := make([]byte, 4096)
 	b[510] = 0x55
@@ -224,7 +222,7 @@ func (w *world) writeFile(name, text string) {
 	}
 }
 
-// launch starts the agent, again after a kill.
+// launch starts the agent, or restarts it after a kill.
 func (w *world) launch() {
 	w.t.Helper()
 	svc, err := NewService(w.cfg, "home", w.hyp, slog.New(slog.DiscardHandler))
@@ -243,13 +241,13 @@ func (w *world) launch() {
 	w.t.Cleanup(w.stop)
 }
 
-// relaunch is what a killed agent's successor sees: the files, nothing else.
+// relaunch kills and restarts the agent. Only its files survive.
 func (w *world) relaunch() {
 	w.stop()
 	w.launch()
 }
 
-// want is guest k3s-1 as VM 201.
+// want returns the desired state of guest k3s-1, as VM 201.
 func (w *world) want() *homelabv1.GuestWant {
 	return &homelabv1.GuestWant{
 		Identity: &homelabv1.Identity{Fleet: "home", Guest: "k3s-1", Generation: 1, Vmid: 201, Uuid: "11111111-2222-4333-8444-555555555555", Mark: "hl1:home:k3s-1:1:abcd"},
@@ -263,7 +261,7 @@ func (w *world) want() *homelabv1.GuestWant {
 	}
 }
 
-// request is a step of the present run.
+// request returns a request for a step of the current run.
 func (w *world) request(action homelabv1.Action) *agentv1.RunRequest {
 	want := w.want()
 	req := &agentv1.RunRequest{
@@ -304,7 +302,7 @@ func (s *stream) Send(m *agentv1.RunResponse) error {
 	return nil
 }
 
-// calls are the programs that changed something.
+// calls returns the program calls that changed something.
 func (s *stream) calls() []string {
 	var out []string
 	for _, e := range s.events {
@@ -321,7 +319,7 @@ func (w *world) do(req *agentv1.RunRequest) (*stream, error) {
 	return s, w.svc.Run(req, s)
 }
 
-// mustRun does a step that has to end well.
+// mustRun runs a step that must succeed.
 func (w *world) mustRun(action homelabv1.Action) *stream {
 	w.t.Helper()
 	s, err := w.do(w.request(action))
@@ -331,8 +329,7 @@ func (w *world) mustRun(action homelabv1.Action) *stream {
 	return s
 }
 
-// startGuestSSH starts the SSH server of guest k3s-1 with the host key that the agent
-// made for it, and lets the agent in.
+// startGuestSSH starts the SSH server of guest k3s-1 with the host key that the agent generated for it, and authorizes the agent.
 func (w *world) startGuestSSH(run func(sshtest.Command) int) *sshtest.Server {
 	w.t.Helper()
 	key, err := w.svc.guests.Keys.MakeHostKey("home", "k3s-1", 1)

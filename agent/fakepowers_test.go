@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// volumeInSlot is the volume that a VM has in a slot, "" when there is none.
+// volumeInSlot returns the volume in a slot of a VM, or "".
 func volumeInSlot(vm *homelabv1.VirtualMachine, slot string) string {
 	for _, v := range vm.GetVolumes() {
 		if v.GetSlot() == slot {
@@ -25,7 +25,7 @@ func volumeInSlot(vm *homelabv1.VirtualMachine, slot string) string {
 	return ""
 }
 
-// allocate makes a volume of a VMID; mu is held.
+// allocateVolume creates a volume for a VMID. h.mu must be held.
 func (h *hypervisor) allocate(vmid int32) string {
 	for n := 0; ; n++ {
 		volid := fmt.Sprintf("local:%d/vm-%d-disk-%d.raw", vmid, vmid, n)
@@ -36,7 +36,7 @@ func (h *hypervisor) allocate(vmid int32) string {
 	}
 }
 
-// release frees a volume with what is on it; mu is held.
+// freeVolume frees a volume and its data. h.mu must be held.
 func (h *hypervisor) release(vmid int32, volid string) {
 	h.volumes[vmid] = slices.DeleteFunc(h.volumes[vmid], func(v string) bool { return v == volid })
 	delete(h.data, volid)
@@ -158,7 +158,7 @@ func (h *hypervisor) Destroy(_ context.Context, req *driverv1.DestroyRequest, re
 		h.release(vmid, v.GetVolid())
 	}
 	if err := h.at("volumes gone"); err != nil {
-		// The configuration comes last, emptied first.
+		// The configuration is removed last, and is emptied before that.
 		h.vms[vmid] = &homelabv1.VirtualMachine{Vmid: vmid, Lock: "destroyed", HalfBuilt: true, Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes("")}
 		return nil, err
 	}

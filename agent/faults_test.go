@@ -71,7 +71,7 @@ type injector struct {
 	skipped       time.Duration // the virtual time so far
 }
 
-// follow notes how far the step has come.
+// trackProgress records how far the step has come.
 func (in *injector) follow(e *homelabv1.Event) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -177,7 +177,7 @@ func (in *injector) Run(ctx context.Context, client *ssh.Client, c sshexec.Comma
 	return sshexec.Run(ctx, client, c, say) // for the real error
 }
 
-// outlastsSilence reports whether a command keeps its connection while the guest is silent.
+// survivesStall reports whether a command keeps its connection while the guest does not answer.
 func outlastsSilence(c sshexec.Command, silence time.Duration) bool {
 	return silence == 0 || (c.OnSilence != nil && c.OnSilence(silence) == nil)
 }

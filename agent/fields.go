@@ -25,7 +25,7 @@ type shape struct {
 
 // Request fields end up in file names, qm arguments, comma-separated properties and scripts. Each
 // use quotes or compares its value. These formats are an additional defence: they reject any value
-// that could be read as more than a name. A field that is not in shapes must be a word.
+// that could be read as more than a name. A field that is not in fieldFormats must be a word.
 var (
 	word     = shape{ok: regexp.MustCompile(`^[A-Za-z0-9_:.@*+=][A-Za-z0-9_:.@*+=-]*$`), what: "a name"}
 	line     = shape{what: "one line"}
@@ -116,7 +116,7 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.trust.v1.ControllerAddress.address":          address,
 	"homelab.trust.v1.ControllerAddress.enrol":            address,
 
-	// openBackupPlace limits these paths.
+	// openBackupDestination limits these paths.
 	"homelab.v1.BackupPlace.folder":         line,
 	"homelab.v1.BackupPlace.s3_credentials": line,
 	"homelab.v1.BackupPlace.s3_url":         address,

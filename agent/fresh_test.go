@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// A restored Node is Ready, with the version of its snapshot, before its kubelet has said anything.
+// A restored Node is Ready, with the version in the snapshot, before its kubelet has reported.
 func TestStaleStatusIsNeitherSuccessNorWrongVersion(t *testing.T) {
 	t.Parallel()
 	for _, version := range []string{release, "v1.34.0+k3s1"} {
@@ -45,7 +45,7 @@ func TestCrashLoopingK3sIsNotWaitedFor(t *testing.T) {
 	}
 }
 
-// A join also heals a member whose k3s has failed. That gives it no setting that an apply refuses.
+// A join also repairs a node whose k3s has failed. The repair must not change a setting that an apply refuses to change.
 func TestReinstalledServerKeepsCriticalSettings(t *testing.T) {
 	w := newWorld(t)
 	g := newK3sGuest(t, w)

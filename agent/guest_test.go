@@ -28,8 +28,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// inside is what the checks of a guest show; a good one without k3s by default.
-// cloudInit is the state in short: {"status":"done","errors":["x"]}.
+// guestState is what the checks of a guest report. The default is a healthy guest without k3s.
+// cloudInit is a summary of cloud-init's state: {"status":"done","errors":["x"]}.
 type inside struct {
 	hostname, machineID, cloudInit, address string
 }
@@ -38,7 +38,7 @@ func goodInside() *inside {
 	return &inside{hostname: "k3s-1", machineID: "0123456789abcdef", cloudInit: `{"status":"done"}`, address: "127.0.0.1"}
 }
 
-// probe prints what k3s.ProbeScript prints, and so what each part of it prints.
+// probe prints the output of k3s.ProbeScript, which includes the output of each single check.
 func (i *inside) probe(w io.Writer) {
 	var s guesttest.Sections
 	s.Add("hostname", i.hostname, "0")
@@ -56,7 +56,7 @@ func (i *inside) probe(w io.Writer) {
 	_, _ = w.Write(s.Bytes())
 }
 
-// cloudInitFiles prints what cloud-init's files hold in a state.
+// cloudInitFiles prints the content of cloud-init's files in the guest's state.
 func (i *inside) cloudInitFiles(s *guesttest.Sections) {
 	var state struct {
 		Status string
@@ -82,14 +82,14 @@ func (i *inside) cloudInitFiles(s *guesttest.Sections) {
 	s.Add("cloud-init-files", "", "2")
 }
 
-// isCheck says whether a script is one of those that look into a guest.
+// isCheck reports whether a script is one of those that probe a guest.
 func isCheck(script string) bool {
 	member := k3s.WithVolumeFolders(k3s.K3sScript, nil)
 	other := k3s.WithVolumeFolders(k3s.K3sIfAnyScript, nil)
 	return slices.Contains([]string{k3s.ProbeScript, k3s.K3sScript, member, other, k3s.SystemScript, k3s.IdentityScript, k3s.NodesCheckScript}, script)
 }
 
-// answer is a guest that knows the checks and little else.
+// answer handles an SSH command. It supports the checks and little else.
 func (i *inside) answer(c sshtest.Command) int {
 	script, ok := guesttest.Script(c)
 	switch {
@@ -145,7 +145,7 @@ func TestBootWaitsForWhatIsMissingAndLearns(t *testing.T) {
 	}
 }
 
-// runsOut is a timeout that a test lets pass. On a busy machine, the work before the wait must still fit into it.
+// expiringTimeout is a timeout that a test lets expire. On a busy machine, the work before the wait must still fit into it.
 // Such tests are parallel, so that they wait together.
 const runsOut = 8 * time.Second
 
@@ -212,8 +212,7 @@ func TestBootFailsWithTheCause(t *testing.T) {
 	}
 }
 
-// TestLaterBootDoesNotWaitForCloudInit: after a power cut k3s waits for the
-// other servers, cloud-init for k3s, and nobody may wait for cloud-init.
+// After a power cut, k3s waits for the other servers and cloud-init waits for k3s, so the boot must not wait for cloud-init.
 func TestLaterBootDoesNotWaitForCloudInit(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)
@@ -266,7 +265,7 @@ func TestBootUsesGuestAgentWhenSSHIsUnreachable(t *testing.T) {
 	expect.Contains(t, s.result.GetText(), "guest agent only (ssh at 127.0.0.1:1: refused")
 }
 
-// observe asks for a look into guest k3s-1.
+// observe requests an observation with a probe of guest k3s-1.
 func (w *world) observe(cluster bool) *homelabv1.Observation {
 	w.t.Helper()
 	r, err := w.svc.Observe(w.t.Context(), &agentv1.ObserveRequest{Looks: []*agentv1.LookRequest{{Want: w.want(), Cluster: cluster}}})
@@ -349,7 +348,7 @@ func TestProbeReportsGuestState(t *testing.T) {
 	}
 	expect.Contains(t, l.GetSsh().GetReason(), "refused")
 
-	// A foreign VM at that VMID is not looked into.
+	// A foreign VM with that VMID is not probed.
 	w.hyp.vms[201].Uuid = "other"
 	if looks := w.observe(false).GetLooks(); len(looks) != 0 {
 		t.Errorf("looked into somebody else's VM: %v", looks)
@@ -557,8 +556,7 @@ func TestVerifyCommandIsRetriedUntilTimeout(t *testing.T) {
 	expect.ErrorOf(t, "verify", err, errdefs.ErrRefused, "(timeouts.verify)")
 }
 
-// TestProbeOfCloneReportsNothingAboutGuest: a clone answers at the guest's address
-// with its host key and holds no k3s; that must not read as the guest holding none.
+// A clone without k3s answers at the guest's address, with the guest's host key. The probe must not report that the guest has no k3s.
 func TestProbeOfCloneReportsNothingAboutGuest(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)

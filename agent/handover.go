@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// neighbours is the agent's place in the gossip.
+// neighbours has the agent's gossip address and its peers.
 type neighbours struct {
 	address string // IP:PORT
 	peers   func() []gossip.Peer

@@ -25,16 +25,15 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// hostile are texts that are more than a name where a file's name, an argument, a
-// property or a word of a script is made of them.
+// hostileTexts have a special meaning in a file name, an argument, a property or a script.
 var hostile = []string{
 	"../../etc/cron.d/x", "..", "/etc/passwd", "a/../../b", "a;rm -rf /", "$(id)", "`id`", "a|b", "a&b", "a>b", "a b", "a'b", `a"b`, `a\b`,
 	"a\nb", "a\rb", "a\x00b", "a\x1b[2Jb", "a,import-from=/etc/shadow", "--delete", "-x", "--all", "~root", "{a,b}", "a#b", "a?b", "[a]", "!a", "%s%n",
 	strings.Repeat("a", 64<<10),
 }
 
-// isHarmless are fields in which such a text is one, with the texts that are not: they
-// are told or compared, quoted by YAML, or meant for a shell.
+// isHarmless reports whether a field may have a hostile text, because the field is only displayed or compared, is quoted by
+// YAML, or is meant for a shell.
 func isHarmless(f protoreflect.FullName, text string) bool {
 	want, known := shapes[f]
 	switch {
@@ -52,8 +51,7 @@ func isHarmless(f protoreflect.FullName, text string) bool {
 	return want.ok == address.ok && !strings.HasPrefix(text, "-") && text != ".." && !strings.Contains(text, " ")
 }
 
-// forEachFieldWithText calls each with a request for every text field that a request can have, with
-// that text in it alone.
+// forEachFieldWithText calls each once for every string field of a request, with text in that field alone.
 func forEachFieldWithText[M proto.Message](t *testing.T, whole M, text string, each func(field protoreflect.FullName, req M)) {
 	t.Helper()
 	var walk func(path []protoreflect.FieldDescriptor, m protoreflect.MessageDescriptor)
@@ -96,7 +94,7 @@ func forEachFieldWithText[M proto.Message](t *testing.T, whole M, text string, e
 	walk(nil, whole.ProtoReflect().Descriptor())
 }
 
-// readTree is what all files below a folder hold.
+// readTree returns the content of all files below a folder.
 func readTree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
@@ -114,9 +112,8 @@ func readTree(t *testing.T, dir string) map[string]string {
 	return files
 }
 
-// TestHostileTextInAnyFieldIsRefusedWithoutEffect: in every text field that a request
-// can have, found by the descriptors: all texts for a creation, and for every other action some
-// of them, since the fields are checked before the action is looked at.
+// The test finds every string field of a request through the descriptors. It tries all texts for a create, and only some for
+// the other actions, because the fields are checked before the action is read.
 func TestHostileTextInAnyFieldIsRefusedWithoutEffect(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -168,7 +165,7 @@ func TestHostileTextInAnyFieldIsRefusedWithoutEffect(t *testing.T) {
 	}
 }
 
-// TestShapesNameExistingFields holds the table to fields that there are.
+// Every key of fieldFormats must be a field of the protocol.
 func TestShapesNameExistingFields(t *testing.T) {
 	there := map[protoreflect.FullName]bool{}
 	for _, m := range requests(t) {
@@ -181,7 +178,7 @@ func TestShapesNameExistingFields(t *testing.T) {
 	}
 }
 
-// requests are the requests of all calls that an agent answers, by the method's name.
+// requests returns a request for each of the agent's methods, by method name.
 func requests(t *testing.T) map[string]proto.Message {
 	t.Helper()
 	all := map[string]proto.Message{}
@@ -200,9 +197,8 @@ func requests(t *testing.T) map[string]proto.Message {
 	return all
 }
 
-// TestHostileTextsInOtherCallsAreRefused: in every call but Run, of which a test of its
-// own has more, and Observe, which never fails. A new call with a text is not in the
-// table, and fails.
+// The test covers every call except Run, which has its own test, and Observe, which never fails. A new call with a string
+// field fails the test until it is added to the table.
 func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 	w := newWorld(t)
 	dir := filepath.Dir(w.root)
@@ -315,8 +311,7 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 	}
 }
 
-// TestObserveSkipsProbesWithHostileText: what a look is for is not seen then, and the
-// rest of the observation is.
+// The guest is not probed, but the rest of the observation is returned.
 func TestObserveSkipsProbesWithHostileText(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)
@@ -357,7 +352,7 @@ func TestObserveSkipsProbesWithHostileText(t *testing.T) {
 	}
 }
 
-// nopExec is a stream to nobody.
+// nopExec is a stream without a receiver.
 type nopExec struct {
 	agentv1.AgentService_ExecServer
 }

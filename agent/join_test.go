@@ -28,13 +28,13 @@ const (
 	joinStep = homelabv1.Action_ACTION_JOIN
 	initStep = homelabv1.Action_ACTION_INIT
 	release  = "v1.35.0+k3s1"
-	// Where a guest keeps the mark under which it joined, and an agent its cluster's CA.
+	// The paths of the mark under which a guest joined, and of the cluster's CA on a worker.
 	markerPath = "/var/lib/hl/joined-as"
 	agentCA    = "/var/lib/rancher/k3s/agent/server-ca.crt"
 	caText     = "-----BEGIN CERTIFICATE-----\nCA\n-----END CERTIFICATE-----\n"
 )
 
-// k3sGuest is a guest in which k3s can be installed, as its files and units tell.
+// k3sGuest is a fake guest in which k3s can be installed. It simulates the files and units.
 type k3sGuest struct {
 	inside *inside
 	srv    *sshtest.Server
@@ -43,19 +43,18 @@ type k3sGuest struct {
 	mu              sync.Mutex
 	files           map[string]string
 	staged          []byte // the content of the next file
-	unit            string // of k3s: "" no such unit
-	agent           bool   // it is an agent's
+	unit            string // the state of the k3s unit, or "" if there is none
+	agent           bool   // the unit is that of a worker
 	version         string
-	data            bool   // an etcd member lies there
+	data            bool   // the guest has etcd data
 	journal         string // of the unit
 	node            string // the Node's Ready condition, "" when it is not registered
 	nodeVers        string
 	restarts        int      // of k3s since its Node reported
-	crashes         bool     // it starts again between any two checks
-	unansweredCalls int      // for so many more questions, its API does not answer
-	scripts         []string // the changing ones, in order
-	// install is what the install script does; it gives what InstallScript's
-	// install section prints, and its exit code.
+	crashes         bool     // k3s restarts between any two checks
+	unansweredCalls int      // how many more API calls get no answer
+	scripts         []string // the scripts that change something, in order
+	// install simulates the install script. It returns the output of InstallScript's install section, and its exit code.
 	install func(*k3sGuest) (output string, exit string)
 }
 
@@ -154,7 +153,7 @@ func (g *k3sGuest) nodes() string {
 	return fmt.Sprintf(`{"kind":"List","items":[{"kind":"Node","metadata":{"name":"k3s-1"},"status":{"conditions":[{"type":"Ready","status":%q,"reason":"KubeletNotReady","lastHeartbeatTime":"2020-01-01T12:00:30Z"}],"nodeInfo":{"bootID":"b1","kubeletVersion":%q}}}]}`, g.node, g.nodeVers)
 }
 
-// life tells since when k3s runs, by a clock that is years behind the host's.
+// printStartTime prints when k3s started, by a clock that is years behind the host's.
 func (g *k3sGuest) life(w io.Writer) {
 	started := fmt.Sprintf("Wed 2020-01-01 12:%02d:00 UTC", g.restarts)
 	if g.crashes {
@@ -201,7 +200,7 @@ func successfulInstall(g *k3sGuest) (string, string) {
 	return "[INFO]  systemd: Starting k3s", "0"
 }
 
-// newK3sGuest is a running guest k3s-1 whose etcd, once k3s is active, is real.
+// newK3sGuest returns a running guest k3s-1, which has a real etcd once k3s is active.
 func newK3sGuest(t *testing.T, w *world) *k3sGuest {
 	t.Helper()
 	g := newBareGuest(t, w)
@@ -212,7 +211,7 @@ func newK3sGuest(t *testing.T, w *world) *k3sGuest {
 	return g
 }
 
-// newBareGuest is one in which no etcd will run.
+// newBareGuest returns a running guest without etcd.
 func newBareGuest(t *testing.T, w *world) *k3sGuest {
 	t.Helper()
 	w.hyp.vms[201] = newRunningVM(w)
@@ -287,7 +286,7 @@ func TestInitWritesEverythingBeforeTheScriptAndIsDoneOnce(t *testing.T) {
 	expect.None(t, "again: scripts", g.scripts)
 	expect.None(t, "again: calls", s.calls())
 
-	// A restart of an unfinished init keeps the token: k3s's data hangs on it.
+	// Repeating an unfinished init keeps the token, because k3s's data depends on it.
 	g.unit = "activating"
 	_, err = w.do(w.joinRequest(initStep))
 	if err != nil {
@@ -458,7 +457,7 @@ func TestFailedJoinStopsUnitAndReportsCause(t *testing.T) {
 	g := newK3sGuest(t, w)
 	for _, tc := range []struct {
 		journal, exit, reason string
-		kind                  error // errdefs.ErrUnavailable is tried again
+		kind                  error // errdefs.ErrUnavailable is retried
 	}{
 		{
 			journal: "token CA hash does not match the Cluster CA certificate hash: a != b", exit: "124",
@@ -558,8 +557,7 @@ func TestVotingServerIsLeftRunning(t *testing.T) {
 	}
 }
 
-// TestJoinNeverCleansFormerNode: a server that does not come up may hold the
-// only copy of the cluster, whatever its log says.
+// A server that does not start may have the only copy of the cluster's data, whatever its log says.
 func TestJoinNeverCleansFormerNode(t *testing.T) {
 	mark := newWorld(t).want().GetIdentity().GetMark()
 	for name, tc := range map[string]struct{ word, says string }{
@@ -595,7 +593,7 @@ func TestJoinNeverCleansFormerNode(t *testing.T) {
 	}
 }
 
-// TestWorkerOnOldDiskGetsClusterVersion: k3s was upgraded since the disk was put away.
+// k3s was upgraded while the disk was retained.
 func TestWorkerOnOldDiskGetsClusterVersion(t *testing.T) {
 	w := newWorld(t)
 	g := newBareGuest(t, w)

@@ -44,7 +44,7 @@ func TestMain(m *testing.M) {
 		labtest.Exit(code)
 	}
 	flag.Parse()
-	// What is parallel here waits more than it computes, also on two cores.
+	// The parallel tests mostly wait, so run four at once even on two cores.
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
 	}
@@ -165,7 +165,7 @@ func (l *lab) killGuests() {
 	}
 }
 
-// guest is guest k3s-N on host pveN. It has the default timeouts, which a busy machine does not use up.
+// guest returns guest k3s-N on host pveN. It has the default timeouts, which suffice on a busy machine.
 func (l *lab) guest(n int) *homelabv1.GuestWant {
 	name := fmt.Sprintf("k3s-%d", n)
 	return &homelabv1.GuestWant{
@@ -185,7 +185,7 @@ func (l *lab) guest(n int) *homelabv1.GuestWant {
 	}
 }
 
-// do has host n carry out a step for its guest, which must end well.
+// mustRun runs a step for guest n on host n. The step must succeed.
 func (l *lab) do(n int, action homelabv1.Action, turn ...func(*agentv1.RunRequest)) *stream {
 	l.t.Helper()
 	s, err := l.try(n, action, turn...)
@@ -226,7 +226,7 @@ func (l *lab) try(n int, action homelabv1.Action, turn ...func(*agentv1.RunReque
 	return s, l.agents[n-1].Run(req, s)
 }
 
-// through fills in how guests join through k3s-1.
+// joinThroughFirstServer returns a modifier that makes a guest join through k3s-1.
 func (l *lab) through() func(*agentv1.RunRequest) {
 	l.t.Helper()
 	secret, err := l.agents[0].Credentials(l.t.Context(), &agentv1.CredentialsRequest{Want: l.guest(1), Kind: agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN})
@@ -244,7 +244,7 @@ func (l *lab) through() func(*agentv1.RunRequest) {
 	}
 }
 
-// probeGuest looks into guest n, with the cluster.
+// probeGuest probes guest n and the cluster.
 func (l *lab) probeGuest(n int) *homelabv1.GuestLook {
 	l.t.Helper()
 	r, err := l.agents[n-1].Observe(l.t.Context(), &agentv1.ObserveRequest{Looks: []*agentv1.LookRequest{{Want: l.guest(n), Cluster: true}}})
@@ -257,7 +257,7 @@ func (l *lab) probeGuest(n int) *homelabv1.GuestLook {
 	return r.GetObservation().GetLooks()[0]
 }
 
-// forward passes connections on from one address to another until the test ends.
+// forward forwards connections from one address to another until the test ends.
 func (l *lab) forward(from, to string) string {
 	l.t.Helper()
 	listener, err := net.Listen("tcp", from)
@@ -343,7 +343,7 @@ func TestClusterIsBuiltFromScratch(t *testing.T) {
 		t.Errorf("etcd = %v, want only healthy voters", etcd)
 	}
 
-	// The same again changes nothing.
+	// Repeating the steps changes nothing.
 	l.run++
 	for n := 1; n <= 3; n++ {
 		steps := []*stream{l.do(n, fetchStep), l.do(n, createStep), l.do(n, startStep), l.do(n, bootStep)}
@@ -363,8 +363,7 @@ func TestClusterIsBuiltFromScratch(t *testing.T) {
 	}
 }
 
-// TestJoinWithoutPromotionIsRolledBackAndRetried has a server stay a learner until its join's
-// time is over: it joins through an address where k3s answers and etcd does not.
+// The server stays a learner until its join times out, because it joins through an address where k3s answers and etcd does not.
 func TestJoinWithoutPromotionIsRolledBackAndRetried(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 2)
@@ -410,7 +409,7 @@ func TestJoinWithoutPromotionIsRolledBackAndRetried(t *testing.T) {
 		t.Fatalf("members[0] healthy = %v, want yes", got)
 	}
 
-	// As a member with a vote the first server is waited for, not installed again.
+	// The first server is a voter, so the step waits for it and does not reinstall it.
 	if _, err := l.agents[0].driver.Stop(t.Context(), &driverv1.StopRequest{Identity: l.guest(1).GetIdentity(), Force: true}, func(*homelabv1.Event) {}); err != nil {
 		t.Fatal(err)
 	}
@@ -422,7 +421,7 @@ func TestJoinWithoutPromotionIsRolledBackAndRetried(t *testing.T) {
 		}
 	}
 
-	// By its machine-id it is known to have booted before: cloud-init still waits for k3s.
+	// The machine-id shows that the guest has booted before. cloud-init still waits for k3s.
 	if s := l.do(1, initStep, func(r *agentv1.RunRequest) { r.Want.MachineId = id }); len(s.calls()) != 0 {
 		t.Errorf("a member with a vote: %v", s.calls())
 	}

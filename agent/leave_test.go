@@ -115,7 +115,7 @@ func (c *k3sCluster) answer(cmd sshtest.Command) int {
 	return 0
 }
 
-// newCluster is one of n servers, k3s-1 of which is guest k3s-1 here.
+// newCluster returns a cluster of n servers. The first is the world's guest k3s-1.
 func newCluster(t *testing.T, w *world, n int) *k3sCluster {
 	t.Helper()
 	w.hyp.vms[201] = newRunningVM(w)
@@ -140,7 +140,7 @@ func (c *k3sCluster) id(n int) string {
 	return fmt.Sprintf("%x", uint64(c.etcd[n-1].Server.MemberID()))
 }
 
-// requestThroughServer is a step about guest k3s-N, whose VM is another host's, through k3s-1.
+// requestThroughServer returns a step for guest k3s-N, whose VM is on another host. The step runs through k3s-1.
 func (w *world) requestThroughServer(action homelabv1.Action, n int, c *k3sCluster) *agentv1.RunRequest {
 	req := w.request(action)
 	req.Through = w.want()
@@ -159,7 +159,7 @@ func (w *world) requestThroughServer(action homelabv1.Action, n int, c *k3sClust
 	return req
 }
 
-// etcdMemberNames are the names of etcd's members, as the first of them has them.
+// etcdMemberNames returns the names of etcd's members, as the first member lists them.
 func (c *k3sCluster) etcdMemberNames() []string {
 	var names []string
 	for _, m := range c.etcd[0].Server.Cluster().Members() {
@@ -201,7 +201,7 @@ func TestLeaveRemovesAllTracesOfServer(t *testing.T) {
 	}
 
 	c.etcd[2].Stop()
-	// A Node whose finalizer does not end: what has been done stays done.
+	// The Node's finalizer hangs. The earlier removals are not rolled back.
 	c.fails = func(line string) bool { return strings.HasPrefix(line, "delete node") }
 	s, err := w.do(w.requestThroughServer(leaveStep, 3, c))
 	expect.ErrorOf(t, "leave", err, errdefs.ErrUnavailable, "cannot confirm that Node object k3s-3 was deleted")
@@ -240,7 +240,7 @@ func TestLeaveRemovesAllTracesOfServer(t *testing.T) {
 	}
 	expect.None(t, "once more: calls", s.calls())
 
-	// Of the two that are left one is lost: without quorum nothing leaves.
+	// One of the two remaining servers fails. Without quorum, no server can leave.
 	c.etcd[1].Stop()
 	s, err = w.do(w.requestThroughServer(leaveStep, 2, c))
 	if err == nil {
@@ -321,7 +321,7 @@ func TestLostQuorumIsReportedWithVoteCounts(t *testing.T) {
 
 	c.etcd[1].Stop()
 	v := etcd()
-	// Told by its port, and not by the end of the time that it had.
+	// The failure is detected from the member's port, and not by a timeout.
 	if !slices.ContainsFunc(v.GetMembers(), func(m *homelabv1.EtcdMember) bool {
 		return fact.IsNo(m.GetHealthy()) && strings.Contains(m.GetHealthy().GetReason(), "connection refused") && !strings.Contains(m.GetHealthy().GetReason(), "rpc error")
 	}) {
@@ -345,7 +345,7 @@ func TestLostQuorumIsReportedWithVoteCounts(t *testing.T) {
 	}
 
 	c.etcd[0].Stop()
-	// Refused, or taken up in the moment in which it ended.
+	// The connection is refused, or was accepted just as etcd stopped.
 	v = etcd()
 	why := v.GetKnown().GetReason()
 	if got := v.GetKnown(); !fact.IsUnknown(got) {

@@ -20,7 +20,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// slowQM is a driver whose starts take a while, and its qm goes on when the call ends.
+// slowQM is a driver with a slow Start, whose qm keeps running when the call is cancelled.
 type slowQM struct {
 	driver.Full
 	takes  time.Duration
@@ -35,7 +35,7 @@ func (q *slowQM) Start(ctx context.Context, _ *driverv1.StartRequest, _ driver.R
 	return &homelabv1.VirtualMachine{Vmid: 201}, nil
 }
 
-// inFlight is an agent's steps with no host below them.
+// stepRunner runs an agent's steps without a host.
 type inFlight struct {
 	*runningSteps
 	qm   *slowQM
@@ -61,7 +61,7 @@ type ended struct {
 	err error
 }
 
-// beginStep begins a step and gives its end.
+// beginStep starts a step, and returns a channel that receives its outcome.
 func (f *inFlight) beginStep(ctx context.Context, name string, work func(context.Context) error) <-chan ended {
 	out := make(chan ended, 1)
 	r := &runningStep{step: &homelabv1.Step{Id: name, Guest: name}, timeout: time.Hour, handle: func(ctx context.Context, _ step.Emit) (*agentv1.StepResult, error) {
@@ -133,7 +133,7 @@ func TestAgentShutdownLeavesHungQMRunning(t *testing.T) {
 func TestAgentShutdownStartsNoNewProgram(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newInFlight(t, time.Minute, nil)
-		// Its next program would be begun after the end of the first one.
+		// The step would start a second program after the first one.
 		qm := f.beginStep(t.Context(), "start", func(ctx context.Context) error { return errors.Join(f.start(ctx), f.start(ctx)) })
 		synctest.Wait()
 
@@ -148,7 +148,7 @@ func TestAgentShutdownStartsNoNewProgram(t *testing.T) {
 		if !errors.Is(e.err, errdefs.ErrUnavailable) {
 			t.Errorf("the first step: got %v, want ErrUnavailable", e.err)
 		}
-		// Not before: who asks again at once would have given up before the next agent is there.
+		// An earlier answer would make the caller retry at once, and give up before the agent has restarted.
 		e = <-late
 		if got := e.at.Sub(began); got != time.Minute {
 			t.Errorf("the late step: duration = %v, want %v", got, time.Minute)
@@ -188,7 +188,7 @@ func TestWatchdogIsFedWhileQMHangs(t *testing.T) {
 		}))
 
 		f.beginStep(t.Context(), "start", f.start)
-		time.Sleep(100 * time.Second) // of the bubble
+		time.Sleep(100 * time.Second) // virtual time
 		f.end()
 		<-f.over
 		if len(fed) != 6 {
@@ -203,7 +203,7 @@ func TestWatchdogIsFedWhileQMHangs(t *testing.T) {
 	})
 }
 
-// deafDriver answers the third question.
+// lateDriver first answers on the third call.
 type deafDriver struct{ asked int }
 
 func (d *deafDriver) WaitUp(ctx context.Context) error { return ctx.Err() }

@@ -20,7 +20,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// TestSlowCheckDoesNotHideOtherChecks: on a loaded guest one of them may never end.
+// On an overloaded guest, one of the checks may never finish.
 func TestSlowCheckDoesNotHideOtherChecks(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -139,7 +139,7 @@ func TestCloudInitResultIsReadOnce(t *testing.T) {
 	}
 }
 
-// TestBootSwitchesFromGuestAgentToSSH as soon as that lets the agent in.
+// The boot step switches as soon as the SSH login succeeds.
 func TestBootSwitchesFromGuestAgentToSSH(t *testing.T) {
 	w := newWorld(t)
 	vm := newRunningVM(w)
@@ -159,7 +159,7 @@ func TestBootSwitchesFromGuestAgentToSSH(t *testing.T) {
 			busy.cloudInit = `{"status":"running"}`
 			busy.probe(&s)
 			srv.Lock()
-			srv.Authorized = mine // cloud-init puts the keys in
+			srv.Authorized = mine // cloud-init installs the keys
 			srv.Unlock()
 		}
 		return &driverv1.ExecResponse{Stdout: s.Bytes()}, nil
@@ -171,7 +171,7 @@ func TestBootSwitchesFromGuestAgentToSSH(t *testing.T) {
 	}
 }
 
-// TestBootToleratesMissedQEMUAnswer: only a VM that is known not to run does.
+// The boot fails only if the VM is known not to run.
 func TestBootToleratesMissedQEMUAnswer(t *testing.T) {
 	w := newWorld(t)
 	vm := newRunningVM(w)
@@ -183,7 +183,7 @@ func TestBootToleratesMissedQEMUAnswer(t *testing.T) {
 	w.mustRun(bootStep)
 }
 
-// TestBootTimeoutIsReportedToController: it would reset one that is still waited for.
+// Otherwise the controller would reset a guest that a step still waits for.
 func TestBootTimeoutIsReportedToController(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)

@@ -23,7 +23,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// fleetCA gives certificates of one fleet.
+// fleetCA issues the certificates of one fleet.
 type fleetCA struct {
 	t   *testing.T
 	ca  *pki.CA
@@ -60,7 +60,7 @@ func (p *fleetCA) credentialsFor(role, name string) *rpc.Credentials {
 	return c
 }
 
-// listen serves a world's agent to others.
+// listen serves the world's agent to other agents.
 func (w *world) listen(creds *rpc.Credentials) string {
 	w.t.Helper()
 	srv, err := rpc.Listen(w.t.Context(), rpc.ServerConfig{Address: "127.0.0.1:0", Credentials: creds, Allow: accessRules(), Log: slog.New(slog.DiscardHandler)},
@@ -158,7 +158,7 @@ func TestImageIsFetchedFromAnotherAgent(t *testing.T) {
 	}
 }
 
-// remembered is a peer of which is counted how often it was asked.
+// countingPeer is a peer that counts its requests.
 type remembered struct {
 	asked int
 	text  string
@@ -239,7 +239,7 @@ func TestImageIsPruned(t *testing.T) {
 	}
 }
 
-// emptyStream takes what is sent to a peer.
+// emptyStream discards what is sent to a peer.
 type emptyStream struct {
 	grpc.ServerStreamingServer[agentv1.PullResponse]
 	ctx  context.Context

@@ -22,7 +22,7 @@ func mustMarshal(t *testing.T, m *agentv1.PullResponse) []byte {
 	return b
 }
 
-// TestPieceIsCompatibleWithPullResponse on the wire, both ways, however it was cut on its way.
+// The wire format matches in both directions, however the message is split into buffers.
 func TestPieceIsCompatibleWithPullResponse(t *testing.T) {
 	data := bytes.Repeat([]byte("0123456789abcdef"), 100)
 	message := mustMarshal(t, &agentv1.PullResponse{Part: &agentv1.PullResponse_Data{Data: data}})
@@ -40,7 +40,7 @@ func TestPieceIsCompatibleWithPullResponse(t *testing.T) {
 	}
 }
 
-// TestPieceDecodesWhatAnotherAgentSends in another form, or nothing.
+// Another agent may encode the message differently, or send an empty one.
 func TestPieceDecodesWhatAnotherAgentSends(t *testing.T) {
 	data := mustMarshal(t, &agentv1.PullResponse{Part: &agentv1.PullResponse_Data{Data: []byte("abc")}})
 	newer := protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1)

@@ -25,12 +25,12 @@ func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 		name  string
 		force bool
 		power homelabv1.Power
-		mute  bool // SSH
+		mute  bool // SSH does not answer
 		agent bool // the guest agent answers
 		hangs bool
 		busy  bool // its k3s does not stop
 		stops []string
-		quiet int // how often its k3s was asked
+		quiet int // how often k3s was asked to stop
 		text  string
 	}{
 		{name: "well", power: homelabv1.Power_POWER_RUNNING, stops: []string{"shutdown"}, quiet: 1, text: "shut down VM 201"},
@@ -111,7 +111,7 @@ func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 
 func TestShutdownUsesProxmoxTimeout(t *testing.T) {
 	for _, tc := range []struct {
-		said string // by the guest, when it is asked to stop k3s
+		said string // the guest's output when it is asked to stop k3s
 		down int32
 		want time.Duration
 	}{
@@ -320,7 +320,7 @@ func TestSoakWithoutK3sRequiresReachableGuest(t *testing.T) {
 	expect.ErrorOf(t, "mute", err, errdefs.ErrRefused, "refused")
 }
 
-// unitsGuest is a guest in which k3s runs or lies, as UnitsScript and the probe tell.
+// unitsGuest is a fake guest with a running or stopped k3s. It answers UnitsScript and the probe.
 type unitsGuest struct {
 	*k3sGuest
 	enabled, pass, uninstall bool
@@ -478,7 +478,7 @@ func TestCleanRemovesK3sUnlessItRuns(t *testing.T) {
 	expect.None(t, "data without an uninstall script: calls", s.calls())
 }
 
-// TestLeftoversOfAnOlderK3sAreRemovedBeforeAJoin, when there is nothing to lose.
+// The leftovers are removed only if no data is lost.
 func TestLeftoversOfAnOlderK3sAreRemovedBeforeAJoin(t *testing.T) {
 	w := newWorld(t)
 	g := newUnitsGuest(t, newK3sGuest(t, w))

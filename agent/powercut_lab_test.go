@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// TestServerCountsAsBootedWithoutQuorum: after a power cut k3s waits for the
-// other servers and cloud-init for k3s, so nobody who would start those may wait for it.
+// After a power cut, k3s waits for the other servers and cloud-init waits for k3s. The run that would start those servers must
+// therefore not wait for cloud-init.
 func TestServerCountsAsBootedWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 2)
@@ -32,7 +32,7 @@ func TestServerCountsAsBootedWithoutQuorum(t *testing.T) {
 
 	l.do(1, startStep)
 	l.do(1, bootStep)
-	// What an agent that was started after the power cut sees: it remembers nothing.
+	// An agent that started after the power cut has no cached results.
 	l.agents[0].cluster.Looker = &cluster.Inspector{Guests: l.agents[0].guests, Now: time.Now}
 	look := l.probeGuest(1)
 	if got := look.GetBooted(); !fact.IsYes(got) {

@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// listen has the agents of a lab serve images to each other as they do in life.
+// listen makes the lab's agents serve images to each other, as in production.
 func (l *lab) listen() (addresses []string) {
 	t := l.t
 	t.Helper()
@@ -70,7 +70,7 @@ func (l *lab) listen() (addresses []string) {
 	return addresses
 }
 
-// TestAgentPullsImageFromPeer over mutual TLS, without reading its source.
+// The agent pulls over mutual TLS, and does not read the image's source.
 func TestAgentPullsImageFromPeer(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 2)
@@ -79,7 +79,7 @@ func TestAgentPullsImageFromPeer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Its end is in no full piece, and its bytes are not all the same.
+	// The image ends with a partial chunk, and its bytes vary.
 	for i := range content[:1<<20] {
 		content[1<<20+i] = byte(i*i>>8 + i)
 	}

@@ -23,8 +23,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// startImpostor is a machine that answers SSH at the guest's address with another host
-// key, beside a guest whose agent answers. Nothing may run on it.
+// startImpostor starts an SSH server with another host key at the guest's address. The real guest answers through the QEMU
+// guest agent. No command may run on the impostor.
 func startImpostor(t *testing.T, w *world, in *inside) {
 	t.Helper()
 	vm := newRunningVM(w)
@@ -95,7 +95,7 @@ func TestGuestAgentIsUsedWhenAnotherMachineAnswersSSH(t *testing.T) {
 		t.Errorf("exec: output = %q, want %q", got, want)
 	}
 
-	// etcd has no other way than SSH, and says so.
+	// etcd is reachable only over SSH, and the error says so.
 	req := w.request(snapshotStep)
 	req.Through = w.want()
 	req.Want = nil
@@ -103,7 +103,7 @@ func TestGuestAgentIsUsedWhenAnotherMachineAnswersSSH(t *testing.T) {
 	_, err = w.do(req)
 	expect.ErrorOf(t, "snapshot", err, errdefs.ErrUnavailable, "etcd can only be reached over SSH", "another machine answers there")
 
-	// The agent's guest is compared as well.
+	// The guest's identity is also checked through the QEMU guest agent.
 	in.machineID = "ffff"
 	want := w.want()
 	want.MachineId = "0123456789abcdef"
@@ -111,7 +111,7 @@ func TestGuestAgentIsUsedWhenAnotherMachineAnswersSSH(t *testing.T) {
 		t.Errorf("another machine-id: %v", err)
 	}
 
-	// Without it there is no way.
+	// Without the QEMU guest agent, the guest is unreachable.
 	w.hyp.vms[201].GuestAgent = fact.No("no answer")
 	if _, err := w.do(w.request(bootStep)); !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("its agent mute: %v", err)
@@ -174,14 +174,13 @@ func TestProbeReportsWhySSHFailed(t *testing.T) {
 	expect.Contains(t, l.GetBooted().GetReason(), "its hostname is ubuntu")
 
 	in.cloudInit = `{"status":"running"}`
-	w.svc.cluster.Looker = &cluster.Inspector{Guests: w.svc.guests, Now: time.Now} // it was seen to be done already
+	w.svc.cluster.Looker = &cluster.Inspector{Guests: w.svc.guests, Now: time.Now} // forget that cloud-init has finished
 	if l := look(w.want()); l.GetSshWhy() != "" {
 		t.Errorf("cloud-init has not set it yet: %q", l.GetSshWhy())
 	}
 }
 
-// TestProbeOfServerReportsCertificateAndConfig: the certificate is etcd's here,
-// at the port where the API's would be.
+// In this test, etcd's certificate and port stand in for those of the API.
 func TestProbeOfServerReportsCertificateAndConfig(t *testing.T) {
 	w := newWorld(t)
 	c := newCluster(t, w, 1)

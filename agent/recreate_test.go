@@ -30,7 +30,7 @@ const (
 	adoptStep   = homelabv1.Action_ACTION_ADOPT
 )
 
-// nextGeneration is the identity of guest k3s-1's next generation.
+// nextGeneration returns the identity of guest k3s-1's next generation.
 func (w *world) nextGeneration() *homelabv1.Identity {
 	id := w.want().GetIdentity()
 	id.Generation = 2
@@ -38,12 +38,12 @@ func (w *world) nextGeneration() *homelabv1.Identity {
 	return id
 }
 
-// placeholder is the identity of guest k3s-1's placeholder VM.
+// placeholder returns the identity of guest k3s-1's placeholder VM.
 func (w *world) placeholder() *homelabv1.Identity {
 	return &homelabv1.Identity{Fleet: "home", Guest: "holder@k3s-1", Generation: 1, Vmid: 290, Uuid: "99999999-2222-4333-8444-555555555555", Mark: "hl1:home:holder@k3s-1:1:cdef"}
 }
 
-// recreateRequest is a step of guest k3s-1's recreation, which has a data disk in scsi1.
+// recreateRequest returns a step of the recreation of guest k3s-1, which has a data disk in scsi1.
 func (w *world) recreateRequest(action homelabv1.Action) *agentv1.RunRequest {
 	req := w.request(action)
 	req.DataDisks = []*homelabv1.Disk{{Slot: "scsi1", Storage: "local", SizeBytes: 20 << 30}}
@@ -63,8 +63,7 @@ const (
 	foreignVolume = "local:201/vm-201-disk-9.raw"
 )
 
-// newStoppedVMWithData is guest k3s-1's VM, stopped, with a data disk, beside a volume
-// of that VMID that is not its own.
+// newStoppedVMWithData adds guest k3s-1's stopped VM with a data disk, and a foreign volume with the same VMID.
 func newStoppedVMWithData(w *world) *homelabv1.VirtualMachine {
 	vm := newRunningVM(w)
 	vm.Power = homelabv1.Power_POWER_STOPPED
@@ -75,7 +74,7 @@ func newStoppedVMWithData(w *world) *homelabv1.VirtualMachine {
 	return vm
 }
 
-// newDataWorld is a world with that VM and the guest's image.
+// newDataWorld returns a world with the VM of newStoppedVMWithData and the guest's image.
 func newDataWorld(t *testing.T) *world {
 	w := newWorld(t)
 	w.mustRun(fetchStep)
@@ -83,8 +82,7 @@ func newDataWorld(t *testing.T) *world {
 	return w
 }
 
-// checkData fails when the data are lost: not on exactly one volume, which a
-// configuration names.
+// checkData fails the test unless the data is on exactly one volume, which a VM configuration references.
 func (w *world) checkData(when string) {
 	w.t.Helper()
 	var on []string
@@ -107,7 +105,7 @@ func (w *world) checkData(when string) {
 	w.t.Fatalf("%s: no VM has the data", when)
 }
 
-// nextRequests is what the planner would do with guest k3s-1 as it is; none at the end.
+// nextRequests returns the steps that the planner would plan for guest k3s-1 now, or none if the recreation is complete.
 func (w *world) nextRequests() []*agentv1.RunRequest {
 	vm := w.hyp.vms[201]
 	intent := w.svc.intents.Of(201)
@@ -132,8 +130,7 @@ func (w *world) nextRequests() []*agentv1.RunRequest {
 	return nil
 }
 
-// converge recreates the guest, killing the agent and planning anew whenever a
-// step is cut off.
+// converge recreates the guest. Whenever a step is interrupted, it kills the agent and plans again.
 func (w *world) converge() {
 	w.t.Helper()
 	for range 12 {
@@ -159,8 +156,7 @@ func (w *world) converge() {
 	w.t.Fatalf("it does not converge: VMs %v, intents %v", w.hyp.vms, w.svc.intents.List())
 }
 
-// TestSaveRefusesAVMThatDestroyWouldRefuse: the guest must not stay stopped for
-// a reason that could have been seen.
+// The guest must not be left stopped for a reason that was known in advance.
 func TestSaveRefusesAVMThatDestroyWouldRefuse(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -196,7 +192,7 @@ func TestMissingHookScriptIsRefusedBeforeStop(t *testing.T) {
 	expect.ErrorOf(t, "save", err, errdefs.ErrRefused, "gone.sh")
 }
 
-// TestStorageAbsentFromHostBlocksNothing: storage.cfg is one for all hosts.
+// All hosts share one storage.cfg, so it can list storages that this host lacks.
 func TestStorageAbsentFromHostBlocksNothing(t *testing.T) {
 	w := newDataWorld(t)
 	w.hyp.unlisted = map[string]string{"local-lvm": "no such volume group 'pve'"}
@@ -210,8 +206,8 @@ func TestStorageAbsentFromHostBlocksNothing(t *testing.T) {
 	}
 }
 
-// TestInterruptedRecreateConvergesWithoutDataLoss cuts the whole chain off at
-// each boundary of each call, kills the agent there, and plans anew; then at two.
+// The test interrupts the recreation at each boundary of each call, kills the agent there, and plans again. It then does the
+// same with two interruptions.
 func TestInterruptedRecreateConvergesWithoutDataLoss(t *testing.T) {
 	run := func(t *testing.T, cuts ...int) (boundaries int) {
 		w := newDataWorld(t)
@@ -317,7 +313,7 @@ func TestRecreateStepsAreIdempotent(t *testing.T) {
 		t.Errorf("mode = %#o, want %#o", got, 0o600)
 	}
 
-	// What was saved before the VM went is told also afterwards.
+	// The step still reports what it saved after the VM is destroyed.
 	s, err := w.do(w.recreateRequest(saveStep))
 	if !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("save of the new VM: got %v, want ErrRefused", err)
@@ -336,8 +332,7 @@ func TestRecreateStepsAreIdempotent(t *testing.T) {
 	}
 }
 
-// TestForeignVMAtVMIDIsLeftAlone: its configuration and volumes stay as
-// they are, whatever is asked.
+// No step changes the configuration or the volumes of a foreign VM.
 func TestForeignVMAtVMIDIsLeftAlone(t *testing.T) {
 	for _, destroying := range []bool{false, true} {
 		for _, a := range []homelabv1.Action{saveStep, stopStep, detachStep, destroyStep, rollbackStep, createStep, attachStep, startStep, resetStep, resumeStep, adoptStep} {
@@ -437,7 +432,7 @@ func TestGuestIsUntouchedIfImageCannotBeUnpacked(t *testing.T) {
 	if err := z.Close(); err != nil {
 		t.Fatal(err)
 	}
-	w.writeFile("../files/noble.img", packed.String()[:packed.Len()/2]) // as a download that was cut off
+	w.writeFile("../files/noble.img", packed.String()[:packed.Len()/2]) // like a truncated download
 
 	fetch := w.request(fetchStep)
 	fetch.Step.Newest = true

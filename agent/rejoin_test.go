@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// newFormerNode is a guest that holds all that a member holds, and whose k3s starts.
+// newFormerNode returns a guest that has all the files of a node, and whose k3s is starting.
 func newFormerNode(t *testing.T, w *world) (*k3sGuest, *agentv1.RunRequest) {
 	t.Helper()
 	g := newK3sGuest(t, w)
@@ -81,7 +81,7 @@ func TestRunningServerWithDeletedNodeIsRestarted(t *testing.T) {
 	expect.Contains(t, g.files[k3s.ConfigPath], "server: https://127.0.0.9:6443")
 }
 
-// TestNodeUsesItsCurrentAddress now, whether another server can be asked or not; nothing is installed.
+// The node gets its current address whether or not another server is reachable. Nothing is installed.
 func TestNodeUsesItsCurrentAddress(t *testing.T) {
 	for name, tc := range map[string]struct {
 		has, mark string

@@ -18,8 +18,8 @@ import (
 // renewTimeout is the timeout for requesting a new certificate from one controller.
 const renewTimeout = 3 * time.Second
 
-// askAgain is how often the agent polls the controllers for the current trust. An agent that was
-// cut off from the network may have missed a new root, and would get no more updates. askSoon is
+// trustPollInterval is how often the agent polls the controllers for the current trust. An agent that was
+// cut off from the network may have missed a new root, and would get no more updates. firstTrustPollInterval is
 // the interval until a controller has sent the trust for the first time.
 const (
 	askAgain = 5 * time.Minute
@@ -65,7 +65,7 @@ func isNoRoute(err error) bool {
 }
 
 // refresh fetches the current trust. If the agent's certificate has expired, or either side rejects
-// the other, there may be a new root. settle then renews the certificate, which also fetches the
+// the other, there may be a new root. refresh then renews the certificate, which also fetches the
 // root.
 func (t *trust) refresh(ctx context.Context) error {
 	if !t.creds.Now().After(t.creds.NotAfter()) {

@@ -20,9 +20,9 @@ func TestAgentRetriesUntilNetworkIsUp(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		fails error
-		until int           // it fails that often
-		asked int           // and is asked that often
-		took  time.Duration // in all
+		until int           // the number of calls that fail
+		asked int           // the expected number of calls
+		took  time.Duration // the expected total time
 	}{
 		"the network comes":       {fails: unreachable(syscall.EHOSTUNREACH), until: 3, asked: 4, took: 3 * routePoll},
 		"the network never comes": {fails: unreachable(syscall.ENETUNREACH), until: 1000, asked: 1 + int(askTimeout/routePoll), took: askTimeout},

@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// nodeRef is what the cluster has of guest n, as k3s-1 tells it.
+// nodeRef returns the cluster's entries for guest n, as k3s-1 reports them.
 func (l *lab) nodeRef(n int) *homelabv1.MemberRef {
 	l.t.Helper()
 	k := l.probeGuest(1).GetK3S()
@@ -51,8 +51,7 @@ func (l *lab) aboutGuest(n int, ref *homelabv1.MemberRef) func(*agentv1.RunReque
 	}
 }
 
-// TestServerIsReplacedAndAnotherRejoins walks the whole of it on three simulated
-// servers: one VM is destroyed and made again, and one guest loses its k3s.
+// The test uses three simulated servers. One VM is destroyed and recreated, and one guest loses its k3s.
 func TestServerIsReplacedAndAnotherRejoins(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 3)
@@ -86,7 +85,7 @@ func TestServerIsReplacedAndAnotherRejoins(t *testing.T) {
 		t.Errorf("config = %q, want it without token", config)
 	}
 
-	// The VM of k3s-3 is made again.
+	// The VM of k3s-3 is recreated.
 	snap := l.do(1, snapshotStep, l.aboutGuest(3, nil)).result.GetLearned().GetSnapshot()
 	if snap.GetBytes() == 0 {
 		t.Error("bytes = 0, want more")

@@ -44,7 +44,7 @@ func (l *lab) takeSnapshot() *homelabv1.Snapshot {
 	return l.do(1, snapshotStep, func(r *agentv1.RunRequest) { r.Through = l.guest(1) }).result.GetLearned().GetSnapshot()
 }
 
-// asRestore returns what turns a request into a step of a restore.
+// asRestore returns a modifier that turns a request into a step of a restore.
 func (l *lab) asRestore(snap *homelabv1.Snapshot) func(*agentv1.RunRequest) {
 	l.run++
 	return func(r *agentv1.RunRequest) {

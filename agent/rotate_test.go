@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// rotated is a fleet whose root gave way to another while a host was off.
+// rotatedFleet is a fleet whose root was replaced while a host was off.
 type rotated struct {
 	p          *fleetCA
 	next       *pki.CA
@@ -45,7 +45,7 @@ func (p *fleetCA) rotate() rotated {
 	return rotated{p, next, both.ChainingTo([]*x509.Certificate{p.ca.Certificate()}), both.ChainingTo(roots), pki.EncodeBundle(2, roots)}
 }
 
-// credentialsFor is a certificate of an issuing CA, and the bundle that its subject trusts.
+// credentialsFor returns credentials with a certificate from ca, which trust bundle.
 func (r rotated) credentialsFor(ca *pki.CA, role, name string, bundle []byte) *rpc.Credentials {
 	r.p.t.Helper()
 	pair, err := ca.Issue(pki.Identity{Fleet: "home", Role: role, Name: name}, time.Hour, time.Now())
@@ -74,8 +74,8 @@ func TestRenewalDeliversRootThatChangedWhileHostWasOff(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// The controller's main port knows nothing of the old root; the other one can show
-	// itself to who knows nothing else.
+	// The controller's main port uses only the new root. Its enrolment port can authenticate itself to an agent that knows only
+	// the old root.
 	e := &enroller{roots: r.bundle, list: list.PEM(), issuing: r.fresh}
 	at := p.serveEnrolment(e, func() *rpc.Credentials {
 		creds := r.credentialsFor(r.fresh, pki.RoleController, "c1", r.bundle)
@@ -145,7 +145,7 @@ func TestAgentRenewsAtOnceAfterRootChange(t *testing.T) {
 		t.Error("it has nothing to renew")
 	}
 
-	// Without a certificate below it the new root alone is not taken: nobody would know us.
+	// The agent refuses to trust only the new root until it has a certificate from that root. No peer would accept the agent.
 	if err := tr.apply(&trustv1.Trust{Roots: r.bundle}); errdefs.KindOf(err) != errdefs.ErrRefused {
 		t.Errorf("apply: got %v of kind %q, want kind %q", err, errdefs.KindOf(err), errdefs.ErrRefused)
 	}

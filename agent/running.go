@@ -50,7 +50,7 @@ type runningSteps struct {
 	// succeeded has the last step of each key that has succeeded. Its result may not have reached the controller.
 	succeeded map[string]success
 	begun     chan *runningStep
-	// ending is closed when shutdown begins, and over when the last step has ended.
+	// shuttingDown is closed when shutdown begins, and stopped when the last step has ended.
 	ending, over chan struct{}
 	supervisor   *daemon.Supervisor    // may be nil
 	called       func(*homelabv1.Call) // receives each program call; may be nil

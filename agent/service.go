@@ -28,7 +28,7 @@ import (
 	"github.com/homeiac/homelab/internal/sys/tracing"
 )
 
-// Service implements the gRPC API that controllers call. It executes steps only while Work runs.
+// Service implements the gRPC API that controllers call. It executes steps only while RunSteps runs.
 type Service struct {
 	agentv1.UnimplementedAgentServiceServer
 
@@ -181,7 +181,7 @@ func (s *Service) MayLeave(ctx context.Context, req *agentv1.MayLeaveRequest) (*
 	return &agentv1.MayLeaveResponse{Allowed: allowed}, nil
 }
 
-// ReadWorkloads says what outages would cost, and how far workloads are after earlier ones.
+// ReadWorkloads reports the impact of planned outages, and how far workloads have recovered from earlier ones.
 func (s *Service) ReadWorkloads(ctx context.Context, req *agentv1.ReadWorkloadsRequest) (*agentv1.ReadWorkloadsResponse, error) {
 	if err := checkFields(req); err != nil {
 		return nil, err

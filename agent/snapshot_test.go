@@ -122,7 +122,7 @@ func TestSnapshotIsStoredWithTokenOutsideGuest(t *testing.T) {
 		t.Errorf("path = %v, want %v", have, want)
 	}
 
-	// A second one is a second one. A short token restores nothing.
+	// Repeating the step takes a second snapshot. A short token cannot restore a snapshot.
 	_, err = w.do(req)
 	if err != nil {
 		t.Fatalf("again: %v", err)

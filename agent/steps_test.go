@@ -18,7 +18,7 @@ func TestOlderRunIsRefusedEvenAfterRestart(t *testing.T) {
 	w := newWorld(t)
 	w.run = 7
 	w.mustRun(fetchStep)
-	w.mustRun(fetchStep) // an equal run is the same one
+	w.mustRun(fetchStep) // an equal number means the same run
 
 	w.relaunch()
 	for _, f := range []*homelabv1.Fence{{Fleet: "home", Epoch: 1, Run: 6}, {Fleet: "home", Epoch: 0, Run: 99}} {
@@ -98,7 +98,7 @@ func TestStepIsExclusivePerGuestAndOutlivesCaller(t *testing.T) {
 	if _, err := w.do(w.request(startStep)); !errors.Is(err, errdefs.ErrBusy) {
 		t.Errorf("another step of the guest: %v", err)
 	}
-	w.mustRun(fetchStep) // is no guest's
+	w.mustRun(fetchStep) // a fetch locks no guest
 	steps := w.svc.running.list()
 	if len(steps) != 1 {
 		t.Fatalf("in flight: steps = %v, want 1", steps)
@@ -120,7 +120,7 @@ func TestStepIsExclusivePerGuestAndOutlivesCaller(t *testing.T) {
 
 	close(leave)
 	for {
-		// The step ends by itself; the next one for the guest is then taken.
+		// The step finishes without its caller. The guest's next step is then accepted.
 		if _, err := w.do(w.request(startStep)); !errors.Is(err, errdefs.ErrBusy) {
 			if err != nil {
 				t.Error(err)
@@ -173,7 +173,7 @@ func TestAgentShutdownCancelsSteps(t *testing.T) {
 	}
 }
 
-// newRunningVM is guest k3s-1's VM, running.
+// newRunningVM adds guest k3s-1's VM in the running state.
 func newRunningVM(w *world) *homelabv1.VirtualMachine {
 	id := w.want().GetIdentity()
 	return &homelabv1.VirtualMachine{

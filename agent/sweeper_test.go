@@ -24,7 +24,7 @@ import (
 // sweepsAll is false for a sample of one point in each step. Any other value of SWEEP is the seed of that sample.
 func sweepsAll() bool { return os.Getenv("SWEEP") == "all" }
 
-// sweep has the points of a story, by the name of their step.
+// sweep has the fault points of a scenario, by the name of their step.
 type sweep struct {
 	mu                        sync.Mutex
 	pending                   map[string][]point
@@ -39,10 +39,10 @@ type sweptLab struct {
 	after string // see injector
 }
 
-// story prepares a lab. Its round runs steps with disturb, checks their results, and leaves the lab ready for the next round.
+// scenario prepares a lab. Its round runs steps with mustRunWithFault, checks their results, and leaves the lab ready for the next round.
 type story func(*sweptLab) (round func())
 
-// runSweep repeats the round of a story until no point is left. A whole sweep uses several labs, because rounds mostly wait.
+// runSweep repeats the round of a scenario until no point is left. A whole sweep uses several labs, because rounds mostly wait.
 func runSweep(t *testing.T, servers, labs int, prepare story) {
 	t.Helper()
 	if !sweepsAll() {
@@ -142,7 +142,7 @@ func (s *sweep) record(name string, in *injector) {
 	}
 }
 
-// disturb is tryDisturbed for a step that must succeed.
+// mustRunWithFault is runWithFault for a step that must succeed.
 func (l *sweptLab) disturb(name string, n int, action homelabv1.Action, turn ...func(*agentv1.RunRequest)) {
 	l.t.Helper()
 	if err := l.tryDisturbed(name, n, action, turn...); err != nil {

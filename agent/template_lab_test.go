@@ -42,12 +42,12 @@ func (l *lab) asTemplate(r *agentv1.RunRequest) {
 	}
 }
 
-// asClone has the guest be cloned.
+// asClone returns a modifier that creates the guest as a clone.
 func asClone(kind homelabv1.CloneKind) func(*agentv1.RunRequest) {
 	return func(r *agentv1.RunRequest) { r.Want.Clone, r.Want.Template = kind, labTemplate() }
 }
 
-// killAt has the next program of host pve1 be killed when it comes to a point.
+// killAt kills the next program on host pve1 when it reaches the given point.
 func (l *lab) killAt(point string) {
 	l.t.Helper()
 	h, err := pve.Open(filepath.Join(l.dir, "hosts/pve1"))
@@ -77,7 +77,7 @@ func (l *lab) inventory() []string {
 	return all
 }
 
-// observeVM is VM vmid as the agent observes it, and the open intents.
+// observeVM returns the agent's observation of a VM, and the open intents.
 func (l *lab) observeVM(vmid int32) (*homelabv1.VirtualMachine, []*homelabv1.Intent) {
 	l.t.Helper()
 	r, err := l.agents[0].Observe(l.t.Context(), &agentv1.ObserveRequest{Fresh: true})
@@ -92,8 +92,7 @@ func (l *lab) observeVM(vmid int32) (*homelabv1.VirtualMachine, []*homelabv1.Int
 	return nil, r.GetObservation().GetIntents()
 }
 
-// TestClonedGuestBootsAndIsRecreated from a template, which stays as long as the
-// guest stands on it.
+// The template is not pruned while the guest's disk is based on it.
 func TestClonedGuestBootsAndIsRecreated(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
@@ -153,7 +152,7 @@ func TestClonedGuestBootsAndIsRecreated(t *testing.T) {
 	_, err = l.try(1, pruneStep, l.asTemplate)
 	expect.ErrorText(t, "prune with a clone", err, "201 (k3s-1)")
 
-	// It is made again while its image is gone: the template serves as well.
+	// The guest is recreated from the template, although its image is gone.
 	images, _ := filepath.Glob(filepath.Join(l.dir, "hosts/pve1/root/var/lib/vz/template/homelab/*"))
 	for _, f := range images {
 		if err := os.Rename(f, filepath.Join(l.dir, filepath.Base(f))); err != nil {
@@ -194,11 +193,10 @@ func TestClonedGuestBootsAndIsRecreated(t *testing.T) {
 	}
 }
 
-// TestNextRunRepairsKilledTemplateOrClone, and the VM of
-// somebody else that stands on the same template is not touched.
+// The repair does not touch a foreign VM that is based on the same template.
 func TestNextRunRepairsKilledTemplateOrClone(t *testing.T) {
 	t.Parallel()
-	// The others are tried in test/e2e, with the built programs.
+	// test/e2e covers the other points, with the built programs.
 	for _, point := range []string{"template renamed", "clone drive"} {
 		t.Run(strings.ReplaceAll(point, " ", "-"), func(t *testing.T) {
 			l := newLab(t, 1)
@@ -259,7 +257,7 @@ func TestNextRunRepairsKilledTemplateOrClone(t *testing.T) {
 	}
 }
 
-// TestFailedCloneReportsProxmoxReason: at once, and whenever it is found half-built.
+// The reason is reported at once, and again whenever the half-built VM is found.
 func TestFailedCloneReportsProxmoxReason(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
@@ -295,7 +293,7 @@ func TestFailedCloneReportsProxmoxReason(t *testing.T) {
 	l.do(1, rollbackStep, odd)
 }
 
-// TestForeignCloneIsNotOursWithoutIntent although it bears our mark.
+// A user's clone has a copy of our mark, which does not make it ours.
 func TestForeignCloneIsNotOursWithoutIntent(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
@@ -327,7 +325,7 @@ func TestForeignCloneIsNotOursWithoutIntent(t *testing.T) {
 	}
 }
 
-// TestInterruptedPruneIsFinished by the next one.
+// The next prune finishes the work.
 func TestInterruptedPruneIsFinished(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
@@ -354,8 +352,7 @@ func TestInterruptedPruneIsFinished(t *testing.T) {
 	expect.None(t, "intents", svc.intents.List())
 }
 
-// TestISOInDriveIsNotPruned, whosever the VM is, and also when it is
-// only a snapshot of it that has the file: without it the VM would not start.
+// A VM would not start without its ISO. That also applies to a foreign VM, and to an ISO that only a snapshot references.
 func TestISOInDriveIsNotPruned(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
@@ -387,7 +384,7 @@ func TestISOInDriveIsNotPruned(t *testing.T) {
 	if err := os.Remove(conf); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(conf, 0o755); err != nil { // one that cannot be read
+	if err := os.Mkdir(conf, 0o755); err != nil { // an unreadable configuration
 		t.Fatal(err)
 	}
 	if _, err := l.try(1, pruneStep, named); !errors.Is(err, errdefs.ErrUnavailable) {

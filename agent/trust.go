@@ -136,7 +136,7 @@ func (t *trust) applyGossipKeys(keys [][]byte) error {
 	return t.ring(keys)
 }
 
-// setKeyringUpdater sets the function that take calls to replace the gossip keys.
+// setKeyringUpdater sets the function that applyGossipKeys calls to replace the gossip keys.
 func (t *trust) setKeyringUpdater(ring func([][]byte) error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -152,7 +152,7 @@ type knownController struct {
 }
 
 // fetchFromControllers requests the current trust from all known controllers, and applies the first valid response.
-// If none answers, the stored trust stays in force. At startup, ask runs before any other call, so
+// If none answers, the stored trust stays in force. At startup, it runs before any other call, so
 // that an agent that was off first learns which certificates were revoked.
 func (t *trust) fetchFromControllers(ctx context.Context) error {
 	controllers, err := t.loadControllers()

@@ -21,7 +21,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// newTrust is an agent's trust with files of its own.
+// newTrust returns an agent's trust, stored in a temporary folder.
 func (p *fleetCA) newTrust(creds *rpc.Credentials) (*trust, Config) {
 	p.t.Helper()
 	dir := p.t.TempDir()
@@ -93,7 +93,7 @@ func TestAgentStoresAndAppliesTrust(t *testing.T) {
 		t.Errorf("ring = %v, want 2 of them", ring)
 	}
 
-	// An older list is left aside, and the teller sees by the answer.
+	// An older list is ignored, and the response shows that to the caller.
 	resp, err = call(pki.RoleController, &trustv1.Trust{Revocations: p.revocationList(2)})
 	list, _ = pki.ParseRevocations(resp.GetRevocations())
 	if err != nil {
@@ -130,7 +130,7 @@ func TestAgentStoresAndAppliesTrust(t *testing.T) {
 	}
 }
 
-// presenter is a controller that tells who is trusted.
+// trustServer is a fake controller that serves the trust.
 type presenter struct {
 	trustv1.UnimplementedTrustServiceServer
 	told *trustv1.Trust
@@ -162,12 +162,12 @@ func (p *fleetCA) serve(creds *rpc.Credentials, told *trustv1.Trust) string {
 func TestAgentFetchesTrustBeforeServing(t *testing.T) {
 	p := newFleet(t)
 	tr, _ := p.newTrust(p.credentialsFor(pki.RoleAgent, "pve1"))
-	_ = tr.fetchFromControllers(t.Context()) // it knows nobody: nothing to wait for
+	_ = tr.fetchFromControllers(t.Context()) // no controller is known, so this returns at once
 
 	good := p.serve(p.credentialsFor(pki.RoleController, "c1"), &trustv1.Trust{Revocations: p.revocationList(4, "abc")})
-	// What claims to be a controller in the gossip and is none is not believed.
+	// A peer that falsely claims to be a controller in the gossip is rejected.
 	liar := p.serve(p.credentialsFor(pki.RoleAgent, "pve9"), &trustv1.Trust{Revocations: p.revocationList(9)})
-	// A plain port that closes: refused at once.
+	// A closed port refuses the connection at once.
 	gone := "127.0.0.1:1"
 	for _, peers := range [][]gossip.Peer{
 		{{Role: pki.RoleController, Name: "c1", Address: good, Alive: true}, {Role: pki.RoleController, Name: "c2", Address: liar, Alive: true}},
@@ -196,7 +196,7 @@ func TestAgentFetchesTrustBeforeServing(t *testing.T) {
 	if err := os.WriteFile(tr.controllers, []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_ = tr.fetchFromControllers(t.Context()) // what is lost is not fatal
+	_ = tr.fetchFromControllers(t.Context()) // the loss is not fatal
 	if err := tr.storeLiveControllers([]gossip.Peer{{Role: pki.RoleController, Name: "c1", Address: good, Alive: true}}); err != nil {
 		t.Error(err)
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// TestOldSystemDiskIsRetainedAndRestored by the real driver on a simulated host: with its files, its
-// machine-id and its SSH host key, and without another run of cloud-init.
+// The test uses the real driver on a simulated host. The guest gets back its files, its machine-id and its SSH host key, and
+// cloud-init does not run again.
 func TestOldSystemDiskIsRetainedAndRestored(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
@@ -31,7 +31,7 @@ func TestOldSystemDiskIsRetainedAndRestored(t *testing.T) {
 	first := keeper(1, time.Now().Add(time.Hour))
 	second := keeper(2, time.Now().Add(-time.Hour))
 
-	// as is the guest's VM in a generation with the system disk of another, and the VM that keeps one.
+	// as sets the generation of the guest's VM, the generation of its system disk, and the placeholder VM that retains a disk.
 	as := func(generation, diskOf int32, placeholder *homelabv1.Identity) func(*agentv1.RunRequest) {
 		return func(r *agentv1.RunRequest) {
 			if r.GetStep().GetAction() == fetchStep {

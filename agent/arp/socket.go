@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// receiveBytes holds the answers of a full network, if the reader is late.
+// receiveBytes is the size of the receive buffer. It fits the answers of a full network, in case the reader is late.
 const receiveBytes = 4 << 20
 
 // onlyARP is a filter for the kernel that drops all frames but ARP, and those without a sender's address, such as

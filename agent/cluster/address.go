@@ -40,7 +40,7 @@ func (j *joining) updateAddresses(ctx context.Context, p k3s.Probe) error {
 	}
 
 	j.moved = lost != ""
-	if !j.moved { // a connected member needs the new server address only at its next start
+	if !j.moved { // a connected node needs the new server address only at its next start
 		missing, err := j.health.whyNotReady(ctx, false)
 		if errdefs.IsUnknown(err) {
 			return err
@@ -76,7 +76,7 @@ func currentAddresses(used []string, has []netip.Addr, p k3s.Probe) (own []netip
 	return own, lost
 }
 
-// replacementServerAddress returns another server address for a k3s agent whose configured address no longer
+// replacementServerAddress returns another server address for a worker whose configured address no longer
 // belongs to any server. Otherwise it returns the zero Addr. A server with etcd data does not use
 // this address.
 func (j *joining) replacementServerAddress(ctx context.Context, used string) (netip.Addr, error) {

@@ -20,7 +20,7 @@ import (
 
 // boot waits until the guest has booted: it runs, SSH or its guest agent
 // answers, cloud-init is done, its hostname is the node name and its addresses
-// are the expected ones. It changes nothing, unless it takes the guest back.
+// are the expected ones. It changes nothing, unless it reclaims the guest.
 func (s *Steps) boot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	b := &booting{s: s, want: req.GetWant(), began: time.Now()}
 	defer b.closeShell()
@@ -76,7 +76,7 @@ type booting struct {
 	// to poll.
 	refused bool
 	vm      *homelabv1.VirtualMachine // as last seen
-	// learned is what reclaimGuest has read, or nil. takenBack is its part of the step's text.
+	// learned is what reclaimGuest has read, or nil. reclaimedText is its part of the step's text.
 	learned   *agentv1.Learned
 	takenBack string
 }

@@ -48,7 +48,7 @@ func leftoversFromProbe(p k3s.Probe) (leftover, error) {
 	return l, nil
 }
 
-// clean ends the pods of a guest that has left the cluster. It then removes the cluster's state, or else uninstalls
+// clean stops the pods of a guest that has left the cluster. It then removes the cluster's state, or else uninstalls
 // k3s, and verifies the result. It refuses while a unit is active or enabled: the guest
 // must be halted, and its Node and etcd member removed, first.
 func (s *Steps) clean(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {

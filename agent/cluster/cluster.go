@@ -65,5 +65,5 @@ func (s *Steps) Handlers() map[homelabv1.Action]step.Handler {
 	}
 }
 
-// checkHostReady returns an error if the host must not be changed now (see host.Ready).
+// checkHostReady returns an error if the host must not be changed now (see host.CheckReady).
 func (s *Steps) checkHostReady() error { return host.Ready(s.Host.Observe(s.Now())) }

@@ -120,7 +120,7 @@ func checkRoomForCopy(ctx context.Context, sh *guest.Shell, bytes int64) error {
 	return nil
 }
 
-// disarm ends the alarm NOSPACE if every member that answers has room, and warns if little room is left.
+// disarm clears the NOSPACE alarm if every member that answers has free space, and warns if little is left.
 func (s *Steps) disarm(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	sh, m, closeBoth, err := s.openEtcdMember(ctx, req.GetWant())
 	if err != nil {
@@ -154,7 +154,7 @@ func (s *Steps) disarm(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	return step.Done(changed, "etcd accepts writes"), nil
 }
 
-// fullestMember returns the member that has the least room, of those that answer.
+// fullestMember returns the member that has the least free space, of those that answer.
 func (m *etcdMember) fullestMember(ctx context.Context, sh *guest.Shell) (name string, least *homelabv1.EtcdSpace, err error) {
 	list, err := m.listMembers(ctx)
 	if err != nil {
@@ -178,7 +178,7 @@ func (m *etcdMember) fullestMember(ctx context.Context, sh *guest.Shell) (name s
 	return name, least, nil
 }
 
-// spaceAdvice says why a member has little room after a defragmentation, and what to do.
+// spaceAdvice says why a member has little free space after a defragmentation, and what to do.
 func spaceAdvice(member string, s *homelabv1.EtcdSpace) remediation.Text {
 	if !k3s.NearQuota(s.GetUsedBytes(), s.GetQuotaBytes()) {
 		return remediation.Textf("etcd member %s was not defragmented, and uses %s of %s\nto defragment it, restart k3s on that server",
@@ -187,7 +187,7 @@ func spaceAdvice(member string, s *homelabv1.EtcdSpace) remediation.Text {
 	return remediation.Textf("%s are in use, and its quota is %s\n%s", human.Size(s.GetUsedBytes()), human.Size(s.GetQuotaBytes()), k3s.RaiseQuotaAdvice(s.GetQuotaBytes()))
 }
 
-// disarmNoSpace ends the alarm NOSPACE of every member, and reports whether there was one. It leaves CORRUPT raised.
+// disarmNoSpace clears the NOSPACE alarm of every member, and reports whether there was one. It leaves CORRUPT raised.
 func (m *etcdMember) disarmNoSpace(ctx context.Context, e step.Emit) (changed bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*etcdTimeout)
 	defer cancel()

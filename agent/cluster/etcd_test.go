@@ -72,7 +72,7 @@ func TestEtcdIsReadAndLearnerRemovedThroughServer(t *testing.T) {
 		t.Error("self: voter = false, want true")
 	}
 
-	for range 2 { // the second time there is nothing to tell it
+	for range 2 { // the second call has nothing to change
 		if missing := m.updatePeerAddress(t.Context(), netip.MustParseAddr("127.77.0.7"), nil, func(*homelabv1.Event) {}); missing != "" {
 			t.Errorf("missing = %q, want none", missing)
 		}

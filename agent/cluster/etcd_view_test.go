@@ -16,14 +16,13 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// electing is an etcd in the middle of an election, which ends when it was asked for its
-// status.
+// electingEtcd is an etcd in the middle of an election, which ends after the first status call.
 type electing struct {
 	etcdserverpb.UnimplementedMaintenanceServer
 	etcdserverpb.UnimplementedClusterServer
 	members []*etcdserverpb.Member
 	once    sync.Once
-	asked   chan struct{} // closed with the first question
+	asked   chan struct{} // closed at the first call
 
 	mu     sync.Mutex
 	leader uint64
@@ -113,7 +112,7 @@ func TestEtcdMemberAskedDuringElectionIsHealthy(t *testing.T) {
 	})
 }
 
-// slow is an etcd that needs longer than a limit for its status. It fails a call with less time at once.
+// slowEtcd is an etcd whose status call takes longer than delay. A call with a shorter timeout fails at once.
 type slow struct {
 	*electing
 	limit time.Duration

@@ -17,7 +17,7 @@ import (
 func TestEtcdMetricsAreReadRarelyAndDelayNoProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var disks etcdDisks
-		// observe looks every 30 s for ten minutes, and counts the connections.
+		// observe probes every 30 s for ten minutes, and counts the connections.
 		observe := func(serve func(net.Conn)) (dials int) {
 			dial := func(context.Context, string, string) (net.Conn, error) {
 				dials++

@@ -79,8 +79,8 @@ type finding struct {
 	text     string // what it waits for
 }
 
-// pollCluster reads the cluster and calls check until that is done, or the time is over. It returns the last finding, or the error of the
-// last attempt to read.
+// pollCluster reads the cluster and calls check until that is done, or the timeout expires. It returns the last finding, or the
+// error of the last attempt to read.
 func (ev *eviction) pollCluster(ctx context.Context, timeout time.Duration, check func(context.Context, *workload.Cluster) finding) (last finding, err error) {
 	extra := ev.req.GetExtraTime().AsDuration()
 	deadline := workload.NewDeadline(time.Now(), timeout, extra)
@@ -130,14 +130,14 @@ func (ev *eviction) readCluster(ctx context.Context) (*workload.Cluster, error) 
 	return c, err
 }
 
-// evictPods evicts the pods that pick returns, until only those of givenUp are left or the time is over. It returns the pods that
-// stay, and why. It returns an error if they are unknown.
+// evictPods evicts the pods that pick returns, until only those in skipped are left or the timeout expires. It returns the
+// pods that stay, and why. It returns an error if they are unknown.
 func (ev *eviction) evictPods(
 	ctx context.Context, pick func(*workload.Cluster) workload.RemainingPods, givenUp workload.RemainingPods,
 ) (staying workload.RemainingPods, why string, err error) {
 	_, err = ev.pollCluster(ctx, action.DrainTimeout(ev.req), func(ctx context.Context, c *workload.Cluster) finding {
 		ev.First = cmp.Or(ev.First, c)
-		paced := ev.paceReplicas(ctx, c) // a budget may have opened
+		paced := ev.paceReplicas(ctx, c) // a PodDisruptionBudget may allow a disruption by now
 		staying = pick(c)
 		why = staying.String()
 		if !paced.done {

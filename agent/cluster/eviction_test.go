@@ -19,14 +19,14 @@ import (
 	wt "github.com/homeiac/homelab/internal/k3s/workload/workloadtest"
 )
 
-// shop is a Deployment on the cordoned Node a, beside the Node b.
+// fakeDeployment is a Deployment on the cordoned Node a, beside the Node b.
 type shop struct {
 	here, there      int           // its replicas on a and on b
-	start, end       time.Duration // how long a pod needs for that
+	start, end       time.Duration // how long a pod needs to start and to terminate
 	grace            time.Duration
 	lateStart        time.Duration // of the replicas on b
-	replacementState string        // the state in which a successor stays; empty if it gets Ready
-	returns          bool          // successors tolerate the cordon
+	replacementState string        // the state in which a replacement pod stays; empty if it gets Ready
+	returns          bool          // replacement pods tolerate the cordon
 	needs            int           // the pods that its budget needs; 0 for no budget
 	a, b             string        // the states of the Nodes
 	unreachableFor   time.Duration // how long the API does not answer at first
@@ -178,7 +178,7 @@ func (s *shop) replace() {
 	}
 }
 
-// drain drains Node a with the default timeouts, and returns all that it says.
+// drain drains Node a with the default timeouts, and returns the text of its messages.
 func (s *shop) drain(ctx context.Context, change func(*agentv1.RunRequest)) (said string, err error) {
 	s.began = time.Now()
 	for range s.here {

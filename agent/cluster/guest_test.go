@@ -28,7 +28,7 @@ func (d oneVM) Exec(_ context.Context, req *driverv1.ExecRequest) (*driverv1.Exe
 	return d.exec(req)
 }
 
-// newGuest is guest k3s-1 with an SSH server that runs commands with run.
+// newGuest returns guest k3s-1, with an SSH server that passes commands to run.
 func newGuest(t *testing.T, run func(sshtest.Command) int) (*Steps, *homelabv1.GuestWant, *sshtest.Server) {
 	t.Helper()
 	keys, err := guest.OpenKeys(t.TempDir(), "pve1")

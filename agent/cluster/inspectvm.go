@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// inspectVMTimeout is the timeout for reading the k3s of one VM, and inspectedAtOnce the number of VMs that are read in
+// inspectVMTimeout is the timeout for reading the k3s of one VM, and maxParallelInspections the number of VMs that are read in
 // parallel. Each costs a qm process on the host.
 const (
 	inspectVMTimeout = 30 * time.Second

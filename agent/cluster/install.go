@@ -193,7 +193,7 @@ func (i *installer) runWithProgress(ctx context.Context, limit time.Duration, sc
 const stageStarting = "installing and starting k3s"
 
 // advanceJoinStage describes what k3s is doing while its install script runs. Once etcd answers as a learner,
-// stage requests its promotion. It opens *m once, after k3s has written etcd's certificates.
+// it requests the promotion. It opens *m once, after k3s has written etcd's certificates.
 func (i *installer) advanceJoinStage(ctx context.Context, m **etcdMember) string {
 	if i.role != k3s.Server || i.sh.Conn() == nil {
 		return stageStarting

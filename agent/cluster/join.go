@@ -402,7 +402,7 @@ func (j *joining) awaitRecovery(ctx context.Context) (in bool, err error) {
 		if j.awaitHealthyNode(ctx, min(time.Minute, action.JoinTimeout(j.want)/3)) == nil {
 			return true, ctx.Err()
 		}
-		voter, _ = j.isVoter(ctx) // its etcd may only have been silent
+		voter, _ = j.isVoter(ctx) // its etcd may only have been unreachable
 	}
 	if !voter {
 		return false, ctx.Err()

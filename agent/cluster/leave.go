@@ -73,7 +73,7 @@ type membership struct {
 }
 
 // findMembership finds the guest's etcd member and counts the voters. The member's id, peer address and name
-// must all match the guest. If a member looks like the guest's but is not in the plan, count
+// must all match the guest. If a member looks like the guest's but is not in the plan, findMembership
 // returns ErrRefused, so that the controller plans again.
 func findMembership(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membership, err error) {
 	if !fact.IsYes(v.GetKnown()) {

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// TestJudgeLeave: judged on values alone.
+// judgeLeave needs only values, and no etcd.
 func TestJudgeLeave(t *testing.T) {
 	member := func(id, name, host string, turn ...func(*homelabv1.EtcdMember)) *homelabv1.EtcdMember {
 		m := &homelabv1.EtcdMember{Id: id, Name: name, PeerUrls: []string{"https://" + host + ":2380"}, Healthy: fact.Yes("")}
@@ -44,7 +44,7 @@ func TestJudgeLeave(t *testing.T) {
 		name    string
 		members []*homelabv1.EtcdMember
 		ref     *homelabv1.MemberRef
-		goes    string // its id
+		goes    string // the id of the member to remove
 		want    string // of the error or the reason
 		kind    errdefs.Kind
 	}{

@@ -57,7 +57,7 @@ func probeTimeout(ctx context.Context, check time.Duration) time.Duration {
 	return limit
 }
 
-// Unseen returns a GuestLook in which everything is unknown, for the given reason.
+// UnknownProbe returns a probe result in which everything is unknown, for the given reason.
 func (i *Inspector) Unseen(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, reason string) *homelabv1.GuestLook {
 	look := i.newGuestProbe(req, vm)
 	look.Ssh = fact.Unknown(reason)

@@ -27,7 +27,7 @@ type nodeCheck struct {
 	// version is what the Node reported at the last check.
 	version string
 	// lacksCNI is true if the Node lacked only its CNI at the last check. hadCNI is true if it had the
-	// user's CNI before an update, which must then not take it away.
+	// user's CNI before an update, so that it must have the CNI afterwards too.
 	lacksCNI, hadCNI bool
 	// peer is the address that etcd should have for this server. It is zero for a new member.
 	peer netip.Addr
@@ -36,7 +36,7 @@ type nodeCheck struct {
 	// restartedAt is the guest's time of a restart of k3s while etcd is full. No Node can report then, so a new
 	// process whose etcd member votes counts as healthy.
 	restartedAt time.Time
-	// unreachable is true if the guest, its kubelet, the API or etcd did not answer at the last check, so that the member's health is unknown.
+	// unreachable is true if the guest, its kubelet, the API or etcd did not answer at the last check, so that the node's health is unknown.
 	unreachable bool
 	// started is the latest k3s start time seen, and starts counts the starts.
 	started time.Time

@@ -16,7 +16,7 @@ func TestCheckTimeoutAdaptsToGuest(t *testing.T) {
 	if l.checkTimeout() != checkTimeout {
 		t.Errorf("at first %s", l.checkTimeout())
 	}
-	l.recordDuration(checkTimeout) // cut off
+	l.recordDuration(checkTimeout) // the check timed out
 	if l.checkTimeout() != 3*checkTimeout {
 		t.Errorf("after a check that was cut off %s", l.checkTimeout())
 	}
@@ -55,7 +55,7 @@ func TestBusyOrSlowGuestGetsExtraBootTime(t *testing.T) {
 		if got > 0 != tc.longer {
 			t.Errorf("%s: extra time = %v, want some: %v", tc.name, got, tc.longer)
 		}
-		// The step's own deadline would end it without a reason.
+		// Otherwise the step's deadline would cancel the wait without an explanation.
 		if most := action.Deadline(&agentv1.RunRequest{Step: &homelabv1.Step{Action: homelabv1.Action_ACTION_BOOT}, Want: tc.want}); action.BootTimeout(tc.want)+got >= most {
 			t.Errorf("%s: %s, and the step may take %s", tc.name, got, most)
 		}

@@ -25,7 +25,7 @@ import (
 type releaseFile struct {
 	verb   string // names the copy in the step's calls
 	sha256 string // "" if the host does not supply the file
-	path   string // its place in the guest
+	path   string // the destination in the guest
 	mode   uint32
 }
 
@@ -73,7 +73,7 @@ func (s *Steps) Stage(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	return step.Done(true, "copied k3s %s into the guest", r.k3s.GetVersion()), nil
 }
 
-// forEachFile does one thing to each file of the host's release. If that fails for the binary, the install script will
+// forEachFile calls do for each file of the host's release. If that fails for the binary, the install script will
 // download it. Images that the Spec asks for must arrive, because a guest without internet cannot run k3s without them.
 func (r *releaseCopier) forEachFile(ctx context.Context, do func(context.Context, releaseFile) error) error {
 	if err := do(ctx, r.imagesFile()); err != nil {
@@ -102,7 +102,7 @@ func (r *releaseCopier) forEachFile(ctx context.Context, do func(context.Context
 // all of the archive, also the images of components that are disabled.
 const imagesSpace = 3 << 30
 
-// forOptionalImages does one thing to the images that the Spec does not ask for. It skips a guest with little space, and one
+// forOptionalImages calls do for the images that the Spec does not ask for. It skips a guest with little space, and one
 // without SSH, because the guest agent would take longer than the internet.
 func (r *releaseCopier) forOptionalImages(ctx context.Context, do func(context.Context, releaseFile) error) error {
 	f := r.imagesFile()

@@ -46,7 +46,7 @@ func (s *session) connect(ctx context.Context) error {
 func (s *session) retryWhileUnknown(ctx context.Context, do func(context.Context) error) error {
 	return s.e.Wait(ctx, step.Waiting{
 		Phase: s.phase, Limit: wait.Patience, Overdue: errors.New,
-		Check: func(context.Context) (bool, string, error) { // the limit must not cut a rollback off
+		Check: func(context.Context) (bool, string, error) { // the timeout must not interrupt a rollback
 			err := s.connect(ctx)
 			if err == nil {
 				err = do(ctx)
@@ -59,7 +59,7 @@ func (s *session) retryWhileUnknown(ctx context.Context, do func(context.Context
 	})
 }
 
-// needsRollback reports whether a step has failed for good. After an unknown result, or when the agent shuts down, the next
+// needsRollback reports whether a step has failed permanently. After an unknown result, or when the agent shuts down, the next
 // attempt finishes the step.
 func needsRollback(ctx context.Context, cause error) bool {
 	return !errdefs.IsUnknown(cause) && !errors.Is(ctx.Err(), context.Canceled)

@@ -12,8 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// TestFileOfAnySizeGoesThroughGuestAgent with the scripts run by this machine's
-// own shell.
+// This machine's own shell runs the scripts.
 func TestFileOfAnySizeGoesThroughGuestAgent(t *testing.T) {
 	most := 0
 	run := func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {

@@ -22,7 +22,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// validSnapshot is a snapshot of some content, its sum at its end.
+// validSnapshot returns a snapshot with the given content, followed by its checksum.
 func validSnapshot(content string) string {
 	return withChecksum(content + strings.Repeat("x", page-len(content)))
 }
@@ -74,7 +74,7 @@ func TestSnapshotsKeepOnlyCompleteAndNewest(t *testing.T) {
 		t.Errorf("files = %v, want %d of them", files, 4*defaultSnapshotCount)
 	}
 
-	// What a kill left is no snapshot, and is cleared away with the next one.
+	// The files that a killed agent left are not listed, and are removed with the next snapshot.
 	for _, name := range []string{".tmp-1", "half.db", "half.token", "half.agent-token"} {
 		if err := os.WriteFile(filepath.Join(k.Dir, name), nil, 0o600); err != nil {
 			t.Fatal(err)
@@ -116,7 +116,7 @@ func TestSnapshotIsCopiedCompletelyWithToken(t *testing.T) {
 	to.Pull = func(_ context.Context, _ *agentv1.ImagePeer, req *agentv1.PullRequest) (io.ReadCloser, k3s.Tokens, error) {
 		f, token, err := from.Open(req.GetSha256())
 		pulls++
-		if pulls == 1 { // cut off, and nobody says so
+		if pulls == 1 { // truncated, without an error
 			err = os.Truncate(snap.GetPath(), page)
 		}
 		return f, token, err

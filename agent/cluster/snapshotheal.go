@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/sys/durable"
 )
 
-// Heal writes damaged descriptions again, from the data of their snapshots. It logs each snapshot that has a damaged
+// RepairDescriptions rewrites damaged descriptions from the data of their snapshots. It logs each snapshot that has a damaged
 // file, and deletes nothing.
 func (k *Snapshots) Heal(log *slog.Logger) error {
 	useless := "this copy cannot be restored, but another host may have one; " + remediation.Snapshot.To("to take a new one").String()

@@ -26,7 +26,7 @@ type takeover struct {
 	script    []byte // k3s's install script
 }
 
-// takeOver restarts k3s from homelab's layout, at its version and with its settings. It puts the old installation back
+// takeOver restarts k3s from homelab's layout, at its version and with its settings. It restores the old installation
 // unless the node stays healthy for its soak time.
 func (s *Steps) takeOver(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	if err := checkK3sRequest(req, false); err != nil {
@@ -155,7 +155,7 @@ func (t *takeover) switchUnit(ctx context.Context, req *agentv1.RunRequest, grac
 	return t.health.soak(ctx, req.GetSoak().AsDuration(), grace)
 }
 
-// rollBack puts the old installation back, and returns the failure.
+// rollBack restores the old installation, and returns the failure.
 func (t *takeover) rollBack(ctx context.Context, cause error) error {
 	if !needsRollback(ctx, cause) {
 		return cause

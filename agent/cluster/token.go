@@ -87,7 +87,7 @@ func (u *k3sUnit) renewToken(ctx context.Context, p k3s.Probe, id string, given 
 	return true, u.writeToken(ctx, token)
 }
 
-// writeToken gives a node the server token. If the cluster has an agent token, an agent gets that instead.
+// writeToken gives a node the server token. If the cluster has an agent token, a worker gets that instead.
 func (u *k3sUnit) writeToken(ctx context.Context, token k3s.Secret) error {
 	if forAgents, separate := k3s.SeparateAgentToken(token, u.agentToken); separate && u.role == k3s.Agent {
 		token = forAgents.Full()
@@ -96,7 +96,7 @@ func (u *k3sUnit) writeToken(ctx context.Context, token k3s.Secret) error {
 }
 
 // acceptAgentToken gives a server the agent token of its cluster, if there is one. Otherwise the server would reject the
-// agents, and fail at its second start.
+// workers, and fail at its second start.
 func (j *joining) acceptAgentToken(ctx context.Context) error {
 	forAgents, separate := k3s.SeparateAgentToken(j.token, j.agentToken)
 	if !separate || j.role != k3s.Server {
@@ -109,7 +109,7 @@ func (j *joining) acceptAgentToken(ctx context.Context) error {
 // from before a rotation.
 func (j *joining) startWithToken(ctx context.Context, p k3s.Probe) error {
 	if isUnitActive(p, j.role) {
-		return nil // the next apply restarts the members one at a time
+		return nil // the next apply restarts the nodes one at a time
 	}
 	switch renewed, err := j.renewToken(ctx, p, j.k3s.GetTokenId(), j.token); {
 	case errors.Is(err, errTokenRotated):

@@ -16,8 +16,8 @@ import (
 // k3sUnit is the k3s service of one role in a guest.
 type k3sUnit struct {
 	*session
-	role k3s.Role // "" in the soak of a guest that is no member
-	// agentToken is the token that a server wants from agents; zero if the request has none.
+	role k3s.Role // "" in the soak of a guest that is not a node
+	// agentToken is the token that a server requires from workers; zero if the request has none.
 	agentToken k3s.Secret
 }
 
@@ -81,7 +81,7 @@ func (u *k3sUnit) failureContext() k3s.FailureContext {
 // cannotReachEtcd reports whether the guest is a server whose etcd cannot be asked, because only its guest agent answers.
 func (u *k3sUnit) cannotReachEtcd() bool { return u.role == k3s.Server && u.sh.Conn() == nil }
 
-// isVoter reports whether the server's etcd member is a voter. known is false if etcd is not running, has no leader, or stays silent.
+// isVoter reports whether the server's etcd member is a voter. known is false if etcd is not running, has no leader, or is unreachable.
 func (u *k3sUnit) isVoter(ctx context.Context) (voter, known bool) {
 	if u.role != k3s.Server {
 		return false, false
@@ -119,7 +119,7 @@ func (u *k3sUnit) readCAHash(ctx context.Context) (string, error) {
 	return k3s.CAHash(text), nil
 }
 
-// checkCluster returns ErrRefused if the guest belongs to another cluster than that with readCAHash.
+// checkCluster returns ErrRefused if the guest belongs to another cluster than that with caHash.
 func (u *k3sUnit) checkCluster(ctx context.Context, caHash string) error {
 	if caHash == "" {
 		return nil

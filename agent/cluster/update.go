@@ -22,8 +22,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// update brings a member's k3s to the wanted version and settings. It keeps the previous
-// installation until the member has passed its soak, and rolls back otherwise. Pods keep running
+// update brings a node's k3s to the wanted version and settings. It keeps the previous
+// installation until the node has passed its soak, and rolls back otherwise. Pods keep running
 // meanwhile.
 func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	if err := checkK3sRequest(req, false); err != nil {
@@ -91,7 +91,7 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	return u.installOrRollBack(ctx, req, p)
 }
 
-// installOrRollBack restarts k3s with its new version and settings, and goes back if the member fails.
+// installOrRollBack restarts k3s with its new version and settings, and rolls back if the node fails.
 func (u *k3sUpdate) installOrRollBack(ctx context.Context, req *agentv1.RunRequest, p k3s.Probe) (*agentv1.StepResult, error) {
 	script, err := u.installer.sources.fetchInstallScript(ctx)
 	if err != nil {
@@ -172,7 +172,7 @@ func (u *k3sUpdate) relabel(ctx context.Context, changes []*homelabv1.Change) er
 	return nil
 }
 
-// k3sUpdate holds the state of one member's update.
+// k3sUpdate holds the state of one node's update.
 type k3sUpdate struct {
 	*k3sUnit
 	installer *installer

@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// snapshotWithRotatedToken is a snapshot of a cluster whose token was "old" before it got this password.
+// snapshotWithRotatedToken returns a snapshot of a cluster whose token was rotated from "old" to password.
 func snapshotWithRotatedToken(t *testing.T, password string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "db")

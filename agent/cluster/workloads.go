@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s/workload"
 )
 
-// ReadWorkloads says what outages would cost, and how far workloads are after earlier ones.
+// ReadWorkloads reports the impact of planned outages, and how far workloads have recovered from earlier ones.
 func (s *Steps) ReadWorkloads(ctx context.Context, req *agentv1.ReadWorkloadsRequest) (*agentv1.ReadWorkloadsResponse, error) {
 	sh, err := s.Guests.Open(ctx, req.GetThrough())
 	if err != nil {
@@ -39,7 +39,8 @@ func (s *Steps) ReadWorkloads(ctx context.Context, req *agentv1.ReadWorkloadsReq
 	return resp, nil
 }
 
-// readCluster is readPods with what decides how pods leave the Nodes that go away. It reads only the lists that matter for these pods.
+// readCluster extends readPods with the objects that decide how pods leave the Nodes in away. It reads only the lists that
+// matter for these pods.
 func readCluster(ctx context.Context, api *apiReader, moved []*homelabv1.Workload, away []string) (*workload.Cluster, error) {
 	c, err := readPods(ctx, api, moved)
 	if err != nil {
@@ -90,7 +91,7 @@ func listInto[T any](ctx context.Context, api *apiReader, c k3s.Collection, all 
 	}
 }
 
-// readPods reads all that says whether the moved workloads are back.
+// readPods reads the objects that show whether the moved workloads have recovered.
 func readPods(ctx context.Context, api *apiReader, moved []*homelabv1.Workload) (c *workload.Cluster, err error) {
 	c = &workload.Cluster{Now: time.Now(), Owners: map[workload.ID]workload.Owner{}}
 	if c.Nodes, err = list[workload.Node](ctx, api, k3s.AllNodes); err != nil {

@@ -13,7 +13,7 @@ type ArchiveLister interface {
 	ListArchives(ctx context.Context, req *driverv1.ListArchivesRequest) (*driverv1.ListArchivesResponse, error)
 }
 
-// ListArchives makes that call of a driver. It returns Unsupported if the driver is no ArchiveLister.
+// ListArchives calls d.ListArchives. It returns Unsupported if d is not an ArchiveLister.
 func ListArchives(ctx context.Context, d Driver, req *driverv1.ListArchivesRequest) (*driverv1.ListArchivesResponse, error) {
 	if lister, ok := d.(ArchiveLister); ok {
 		return lister.ListArchives(ctx, req)

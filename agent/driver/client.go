@@ -22,8 +22,8 @@ type client struct {
 
 var _ Full = (*client)(nil)
 
-// fromStatus turns a gRPC status into an error of its kind. A call that was cut off by the end of
-// the process, and not by its own context, is Unavailable: it may have been done.
+// fromStatus converts a gRPC status to an error of its kind. A call that was interrupted by the exit of the process, and not by
+// its own context, is Unavailable, because its work may have been done.
 func fromStatus(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
@@ -113,7 +113,7 @@ func (c *client) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 	return fromStatus(ctx, err)
 }
 
-// part is one message of a mutating call's answer: an event, or last the VM.
+// streamMessage is one message in the response to a mutating call: an event, or finally the VM.
 type part[M any] interface {
 	*M
 	GetEvent() *homelabv1.Event

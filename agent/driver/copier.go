@@ -15,7 +15,7 @@ type Copier interface {
 	CopyTemplate(ctx context.Context, req *driverv1.CopyTemplateRequest, report Report) (*homelabv1.VirtualMachine, error)
 }
 
-// CopierOf returns that call of a driver. If it lacks it, it answers Unsupported.
+// CopierOf returns d as a Copier. If d is not a Copier, the result answers Unsupported.
 func CopierOf(d Driver) Copier {
 	if c, ok := d.(Copier); ok {
 		return c

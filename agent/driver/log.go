@@ -11,21 +11,20 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// discardLogger is a go-plugin log that says nothing: in a plugin its lines would only
-// tell of go-plugin's own doings.
+// discardLogger returns a go-plugin logger that discards everything. In a plugin, it would only log go-plugin's internals.
 func discardLogger() hclog.Logger {
 	return hclog.New(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Off})
 }
 
-// slogBridge is a go-plugin log whose lines go to log. Its own output goes nowhere,
-// but its level must not be Off: go-plugin then drops the plugin's lines unread.
+// slogBridge returns a go-plugin logger that forwards to log. Its own output is discarded, but its level must not be Off,
+// because go-plugin then drops the plugin's lines unread.
 func slogBridge(log *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Debug})
 	l.RegisterSink(sink{log})
 	return l
 }
 
-// sink takes hclog's lines.
+// sink receives hclog's lines.
 type sink struct{ log *slog.Logger }
 
 var levels = map[hclog.Level]slog.Level{
@@ -36,8 +35,7 @@ var levels = map[hclog.Level]slog.Level{
 	hclog.Error: slog.LevelError,
 }
 
-// quiet are go-plugin's own lines that sound like trouble and are none: an orderly
-// end, and what Process says itself.
+// harmlessMessages are go-plugin's messages that only look like errors: an orderly exit, and events that Process logs itself.
 var quiet = map[string]bool{
 	"plugin failed to exit gracefully": true,
 	"plugin process exited":            true,
@@ -55,8 +53,8 @@ func (s sink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	s.log.Log(context.Background(), l, msg, sortLogPairs(args)...)
 }
 
-// sortLogPairs brings what comes out of a JSON object into one order, and leaves out the
-// plugin's time, which is the line's own but for a millisecond.
+// sortLogPairs sorts the pairs that were decoded from a JSON object. It drops the plugin's timestamp, which is within a
+// millisecond of the line's own.
 func sortLogPairs(args []any) []any {
 	type pair struct {
 		key   string

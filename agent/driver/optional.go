@@ -18,8 +18,8 @@ type Optional interface {
 	// It is Refused if the VM has another mark, a different or missing uuid, another digest than the request, a lock, HA
 	// or protection.
 	Adopt(ctx context.Context, req *driverv1.AdoptRequest, report Report) (*homelabv1.VirtualMachine, error)
-	// CreateHolder creates a VM without disks and network, which never starts with its host. It succeeds if a VM with
-	// that identity exists, and is Refused if another VM has the VMID.
+	// CreateHolder creates a placeholder VM, which has no disks and no network, and never starts with its host. It succeeds if a VM
+	// with that identity exists, and is Refused if another VM has the VMID.
 	CreateHolder(ctx context.Context, req *driverv1.CreateHolderRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// MoveDisk reassigns a disk from one stopped VM of ours to the same slot of another. If only the target has a disk
 	// in that slot, the call succeeds, even if the source is missing. If neither has one, the error is NotFound. If both
@@ -29,7 +29,7 @@ type Optional interface {
 	// PVE cluster names, in its main section, pending values or snapshots, whichever
 	// of several names of one storage it uses.
 	Orphans(ctx context.Context) (*driverv1.OrphansResponse, error)
-	// Config reads a VM's configuration as its file holds it. No such VM: NotFound.
+	// Config returns the content of a VM's configuration file. A missing VM is NotFound.
 	Config(ctx context.Context, identity *homelabv1.Identity) ([]byte, error)
 	// CreateTemplate creates a template whose only disk is the image, or converts an existing VM with that identity. It
 	// is Refused before any change if the VMID is taken, the storage cannot hold the disk, or the VM is half-built.

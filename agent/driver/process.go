@@ -27,7 +27,7 @@ const (
 	lastPause  = 5 * time.Second
 	// stableRun is how long a driver must have run to be launched again at once.
 	stableRun = 10 * time.Second
-	// launchTimeout bounds a launch, until the plugin has said where it listens.
+	// launchTimeout limits the time until the plugin reports its address.
 	launchTimeout = 20 * time.Second
 )
 
@@ -35,10 +35,10 @@ const (
 type Config struct {
 	// Command is the program and its arguments (hl-agent driver proxmox --root /).
 	Command []string
-	// Sockets is a folder of the agent's own for the plugin's socket, emptied at
-	// each launch; a temporary one when it is empty or its path too long.
+	// Sockets is a private folder of the agent for the plugin's socket, which is emptied at each launch. If the path is empty or
+	// too long, a temporary folder is used.
 	Sockets string
-	// Log takes the driver's lines and the supervision's.
+	// Log receives the lines of the driver and of its supervisor.
 	Log *slog.Logger
 }
 
@@ -70,8 +70,8 @@ func New(c Config) *Process {
 	return p
 }
 
-// Run launches the driver and relaunches it whenever it ends, until ctx ends; then
-// it ends the driver and returns nil. Programs that the driver started live on.
+// Run launches the driver and relaunches it whenever it exits. When ctx ends, Run stops the driver and returns nil. Programs
+// that the driver started keep running.
 func (p *Process) Run(ctx context.Context) error {
 	wait := firstPause
 	for ctx.Err() == nil && !p.isEnding() {
@@ -81,8 +81,8 @@ func (p *Process) Run(ctx context.Context) error {
 	return nil
 }
 
-// End sends the driver SIGTERM, so that it starts no more programs and waits only for running ones. The driver stays
-// up until the context of Run ends, so open calls can return their results. If it dies before that, it is not
+// End begins the shutdown. It sends the driver SIGTERM, so that it starts no more programs and waits only for running ones.
+// The driver stays up until the context of Run ends, so open calls can return their results. If it dies before that, it is not
 // restarted.
 func (p *Process) End() { p.end.Do(func() { close(p.ending) }) }
 
@@ -142,7 +142,7 @@ func (p *Process) runOnce(ctx context.Context) error {
 	if home, ok := os.LookupEnv("HOME"); ok {
 		cmd.Env = append(cmd.Env, "HOME="+home)
 	}
-	// A Ctrl-C meant for the agent is not the driver's.
+	// A separate process group keeps the agent's Ctrl-C from reaching the driver.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 
 	launched := plugin.NewClient(&plugin.ClientConfig{
@@ -193,14 +193,14 @@ func (p *Process) setState(c *connection, pid int, why string) {
 	p.changed = make(chan struct{})
 }
 
-// PID is the process id of the driver that runs; 0 while it is down.
+// PID returns the process id of the running driver, or 0 while it is down.
 func (p *Process) PID() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.pid
 }
 
-// WaitUp waits until the driver is up. When ctx ends first it says why it is down.
+// WaitUp waits until the driver is up. If ctx ends first, the error says why the driver is down.
 func (p *Process) WaitUp(ctx context.Context) error {
 	for {
 		p.mu.Lock()
@@ -248,8 +248,7 @@ func (p *Process) NewStream(ctx context.Context, desc *grpc.StreamDesc, method s
 	return c.NewStream(ctx, desc, method, opts...)
 }
 
-// longestFolder keeps a socket's path, of which go-plugin adds about 20, below the
-// 107 characters that it may have.
+// maxSocketDirLength keeps a socket's path below the limit of 107 characters. go-plugin adds about 20.
 const longestFolder = 70
 
 // makeSocketDir creates the folder for the plugin's socket. It empties the agent's folder, which may hold the socket

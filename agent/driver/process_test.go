@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// scripted is a driver whose calls do what their names say.
+// scriptedDriver is a driver whose calls have a fixed behaviour.
 type scripted struct {
 	driver.Driver
 	dir    string
@@ -45,7 +45,7 @@ type scripted struct {
 	ending chan os.Signal
 }
 
-// Stop goes on until the process is told to end; asked with force it dies then.
+// Stop blocks until the process gets the shutdown signal. With force, the process then dies.
 func (s *scripted) Stop(_ context.Context, req *driverv1.StopRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	report(&homelabv1.Event{Text: "at work"})
 	<-s.ending
@@ -74,7 +74,7 @@ func (s *scripted) Create(_ context.Context, _ *driverv1.CreateRequest, report d
 	return &homelabv1.VirtualMachine{Vmid: 201}, nil
 }
 
-// Start never ends by itself.
+// Start blocks until it is cancelled.
 func (s *scripted) Start(ctx context.Context, _ *driverv1.StartRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	report(&homelabv1.Event{Text: "at work"})
 	<-ctx.Done()

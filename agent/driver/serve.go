@@ -20,13 +20,11 @@ const lifeline = 3
 // lifelineVar tells a plugin that it has a lifeline.
 const lifelineVar = "HOMELAB_DRIVER_LIFELINE"
 
-// Serve serves d to the agent that started this process and does not return
-// before the agent ends it. The process also exits when the agent is gone;
-// programs that d started live on. Started by hand it explains itself and exits.
+// Serve serves d to the agent that started this process, until the agent stops it. The process also exits when the agent is
+// gone; programs that d started keep running. If a user starts the program, it prints an explanation and exits.
 func Serve(d Driver) {
 	if os.Getenv(lifelineVar) == "1" {
-		// Not for the programs that the driver starts: they would outlive the
-		// plugin with it open.
+		// The programs that the driver starts must not inherit the pipe, because they can outlive the plugin.
 		unix.CloseOnExec(lifeline)
 		go func() {
 			end := os.NewFile(lifeline, "lifeline")

@@ -22,7 +22,7 @@ type Volumes interface {
 	SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitRequest, report Report) (*homelabv1.VirtualMachine, error)
 }
 
-// VolumesOf returns those calls of a driver. If it lacks them, they answer Unsupported.
+// VolumesOf returns d as Volumes. If d lacks those calls, they answer Unsupported.
 func VolumesOf(d Driver) Volumes {
 	if v, ok := d.(Volumes); ok {
 		return v

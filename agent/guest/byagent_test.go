@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// newLocalAgent is a guest agent that runs its commands on this machine, with a folder
-// of the test's own for /run, and passes on 64 kB of each output, 1 MiB with base64.
+// newLocalAgent returns a guest agent that runs its commands on this machine, with a temporary folder for /run. It truncates
+// each output to 64 kB, or to 1 MiB with base64.
 func newLocalAgent(t *testing.T) (*agent, string) {
 	t.Helper()
 	run := t.TempDir()
@@ -73,7 +73,7 @@ func TestLongOutputIsFetchedThroughTheGuestAgent(t *testing.T) {
 		t.Errorf("left in the guest: %v", left)
 	}
 
-	// Such an output of a plain script is an error, not a part of it.
+	// For a plain script, such a long output is an error, and is not truncated.
 	if _, err := sh.Run(t.Context(), "cat "+file, nil); !errors.Is(err, errdefs.ErrUnsupported) {
 		t.Errorf("Run: got %v, want ErrUnsupported", err)
 	}

@@ -121,7 +121,7 @@ func (k *cachedShells) release(shell *cachedShell, usable bool) {
 	shell.close()
 }
 
-// close ends the idle shells.
+// close closes the idle shells.
 func (k *cachedShells) close() {
 	for {
 		select {

@@ -64,7 +64,7 @@ func Diagnose(want *homelabv1.GuestWant, vm *homelabv1.VirtualMachine, ssh error
 	return "waiting for SSH at " + at[0]
 }
 
-// ConsoleHint is the end of a message about a guest that cannot be reached.
+// ConsoleHint returns the end of a message about an unreachable guest.
 func ConsoleHint(vmid int32) string { return fmt.Sprintf("; to see its console: qm terminal %d", vmid) }
 
 // describeNetworkMismatch describes a mismatch between the addresses from the guest agent and the wanted

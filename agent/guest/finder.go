@@ -127,8 +127,8 @@ func (f *Finder) Open(ctx context.Context, want *homelabv1.GuestWant) (*Shell, e
 	return sh, nil
 }
 
-// checkStillReachable returns an error if a step must stop waiting for its command in a guest. A command that is given up may go on
-// in the guest, beside the next attempt.
+// checkStillReachable returns an error if a step must stop waiting for its command in a guest. An abandoned command may keep
+// running in the guest, beside the next attempt.
 func (f *Finder) checkStillReachable(ctx context.Context, id *homelabv1.Identity, silence time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askTimeout) // a shell outlasts the context of Open
 	defer cancel()

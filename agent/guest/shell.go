@@ -32,7 +32,7 @@ type Result struct {
 type Shell struct {
 	conn   *Conn         // nil if the guest agent is used
 	sshErr error         // why SSH is not used
-	cached *cachedShells // nil without Keep
+	cached *cachedShells // nil without EnableReuse
 	agent  Execer
 	id     *homelabv1.Identity
 }
@@ -135,8 +135,8 @@ func (s *Shell) Run(ctx context.Context, script string, stdin io.Reader) (Result
 	return s.runBySSH(ctx, script, stdin, &sshexec.Output{})
 }
 
-// RunLong is Run for a script that prints much. It returns ErrRefused for an output of limit bytes or
-// more, so that nobody takes a part for the whole.
+// RunLong is Run for a script with a long output. It returns ErrRefused for an output of limit bytes or
+// more, so that a truncated output is not mistaken for a complete one.
 func (s *Shell) RunLong(ctx context.Context, script string, limit int) (res Result, err error) {
 	out := &sshexec.Output{Limit: limit}
 	if s.conn != nil {

@@ -97,7 +97,7 @@ type Target struct {
 	Key ssh.Signer
 	// HandshakeTimeout is the handshake timeout. The default is 5 s, which a loaded guest may exceed.
 	HandshakeTimeout time.Duration
-	// OnSilence is that of sshexec.Command, for each command on the connection.
+	// OnUnreachable is passed to sshexec.Command for each command on the connection. It is called while the guest does not answer.
 	OnSilence func(time.Duration) error
 	// Dial opens the TCP connection. If it is nil, a net.Dialer is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
@@ -284,7 +284,7 @@ func (c *Conn) sudoPrefix() string {
 // Close ends the connection and whatever runs over it.
 func (c *Conn) Close() error { return c.client.Close() }
 
-// aliveTimeout is the timeout of Alive. A slower guest gets a new connection.
+// aliveTimeout is the timeout of IsAlive. A slower guest gets a new connection.
 const aliveTimeout = 500 * time.Millisecond
 
 // Alive reports whether sshd still answers on this connection.

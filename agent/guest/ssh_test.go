@@ -22,7 +22,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// newTestServer is a guest into which the key of the target may log in.
+// newTestServer returns a guest's SSH server, and a target whose key it accepts.
 func newTestServer(t *testing.T) (*sshtest.Server, guest.Target) {
 	s := sshtest.Start(t)
 	key := sshtest.NewKey(t)
@@ -307,7 +307,7 @@ func TestWrongMachineRunsNothing(t *testing.T) {
 			t.Errorf("Open: got %v, want ErrDenied", err)
 		}
 
-		// The guest agent is the VM's own: it is the way in then, and tells who it is.
+		// The guest agent always leads to the right VM, so the shell uses it and reads the identity through it.
 		a := &agent{exec: func(*driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 			return &driverv1.ExecResponse{Stdout: []byte("k3s-1\nabc\n")}, nil
 		}}

@@ -11,7 +11,7 @@ import (
 // startHooksTimeout is the timeout for checking and writing the start hooks.
 const startHooksTimeout = 30 * time.Second
 
-// AddStartHooks gives a node the start hooks unless it has them; see k3s.StartHooksScript. They count from the
+// AddStartHooks gives a node the start hooks unless it has them; see k3s.StartHooksScript. They apply from the
 // next start of k3s, so the steps that lead to such a start call this. A failure is only a warning, because k3s works
 // without them.
 func AddStartHooks(ctx context.Context, sh *Shell, coming k3s.Role, e step.Emit) {

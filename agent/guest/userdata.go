@@ -142,7 +142,7 @@ func encode(config *yaml.Node) ([]byte, error) {
 	return b.Bytes(), enc.Close()
 }
 
-// k3sDisabledFile is the file in a guest that records the id of the last HoldK3s that took effect.
+// k3sDisabledFile is the file in a guest that records the id of the last DisableK3sAtBoot that took effect.
 const k3sDisabledFile = "/var/lib/hl/k3s-held"
 
 // HoldK3s adds a bootcmd to userData that stops and disables the k3s server at the next boot, once

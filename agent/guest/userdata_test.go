@@ -55,7 +55,7 @@ func TestUserData(t *testing.T) {
 	}
 }
 
-// TestUserDataDisablesK3sOnceForEachUndo, and nothing else in the user-data changes.
+// Nothing else in the user-data changes.
 func TestUserDataDisablesK3sOnceForEachUndo(t *testing.T) {
 	text, err := os.ReadFile("testdata/userdata-k3s.yaml")
 	if err != nil {

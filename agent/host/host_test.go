@@ -137,7 +137,7 @@ func TestStorageUsesLatestFigure(t *testing.T) {
 	}
 }
 
-// TestFreeSpaceIsWhatPvesmStatusCallsAvailable: not what is kept for root.
+// The blocks that are reserved for root do not count.
 func TestFreeSpaceIsWhatPvesmStatusCallsAvailable(t *testing.T) {
 	h := newTestHost(t, clustered)
 	var st unix.Statfs_t
@@ -157,7 +157,7 @@ func TestFreeSpaceIsWhatPvesmStatusCallsAvailable(t *testing.T) {
 	}
 }
 
-// newTestHost writes a host's files and opens it. drop are paths to leave out.
+// newTestHost writes a host's files, except the paths in drop, and opens the host.
 func newTestHost(t *testing.T, text string, drop ...string) *host.Host {
 	t.Helper()
 	root := t.TempDir()

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// Link is the host's way to the machines in one VLAN of a bridge.
+// Link describes how the host reaches the machines in one VLAN of a bridge.
 type Link struct {
 	// MAC is that of the bridge.
 	MAC net.HardwareAddr
@@ -23,8 +23,8 @@ type Link struct {
 	Own []netip.Addr
 }
 
-// Link returns the way to a VLAN of a bridge; 0 is the untagged one. It refuses a bridge from which no answer can
-// come, because silence would then prove nothing.
+// Link returns the link to a VLAN of a bridge; 0 is the untagged one. It refuses a bridge from which no answer can
+// come, because a missing answer would then prove nothing.
 func (h *Host) Link(name string, vlan uint16) (Link, error) {
 	bridges, known := h.bridges()
 	i := slices.IndexFunc(bridges, func(b *homelabv1.Bridge) bool { return b.GetName() == name })

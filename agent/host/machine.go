@@ -206,7 +206,7 @@ func (h *Host) resourceMappings(node string) []string {
 	return all
 }
 
-// resourcePools lists those of the PVE cluster.
+// resourcePools lists the resource pools of the PVE cluster.
 func (h *Host) resourcePools() ([]string, *homelabv1.Fact) {
 	text, err := os.ReadFile(h.Path("etc/pve/user.cfg"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// lookupTimeout is how long all questions to DNS may take together.
+// lookupTimeout is the timeout of all DNS queries together.
 const lookupTimeout = 5 * time.Second
 
 // providers returns the servers of the storages, and the QDevice.

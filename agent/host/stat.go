@@ -102,7 +102,7 @@ func parseInt(s string) (int64, bool) {
 	return n, err == nil
 }
 
-// uptimes returns what runs. A line from before the boot stays in the file for minutes, and proves nothing.
+// uptimes returns the uptimes of the running guests. A line from before the boot stays in the file for minutes, and proves nothing.
 func (s stat) uptimes(boot time.Time) *homelabv1.Uptimes {
 	u := &homelabv1.Uptimes{Seconds: map[int32]int64{}}
 	for vmid, g := range s.guests {

@@ -24,7 +24,7 @@ func IsOfTemplate(src *homelabv1.ImageSource) bool {
 	return strings.HasPrefix(src.GetUrl(), "template:")
 }
 
-// fromDisk has the disk copied into the part, and verifies that like a download.
+// fetchFromDisk copies the disk into the part, and verifies the copy like a download.
 func (f *fetch) fromDisk(ctx context.Context) (Image, error) {
 	room, err := f.maxSize(FileInfo{Head: Head{VirtualBytes: f.Disk.Bytes}})
 	if err != nil {

@@ -6,14 +6,13 @@ import (
 	"time"
 )
 
-// Proxy makes a Store ask a proxy, as HTTPS_PROXY in the agent's environment does;
-// net/http never asks one for an address of this machine.
+// SetProxy makes a Store use a proxy, as HTTPS_PROXY in the agent's environment does. net/http ignores that variable for
+// addresses of this machine.
 func (s *Store) Proxy(proxy *url.URL) {
 	s.client.Transport.(*http.Transport).Proxy = http.ProxyURL(proxy)
 }
 
-// Hurry lets a Store wait less than a person would: for who sends nothing, for
-// peers that have nothing yet, and before it asks again.
+// WithShortTimeouts shortens the waits for a stalled sender, for peers that have no data yet, and before a retry.
 func (s *Store) Hurry(stall, patience time.Duration) *Store {
 	s.stall = stall
 	s.patience = patience
@@ -22,7 +21,7 @@ func (s *Store) Hurry(stall, patience time.Duration) *Store {
 	return s
 }
 
-// Dry lets a Store wait less for who has no more than is there.
+// WithShortPeerTimeouts shortens the waits for a peer that has run out of data.
 func (s *Store) Dry(dry, lull time.Duration) *Store {
 	s.stalledPartTimeout = dry
 	s.lull = lull

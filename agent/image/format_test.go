@@ -32,16 +32,15 @@ func vmdk(description string) []byte {
 	return b
 }
 
-// vmdkWithoutSize is a VMDK whose header gives no size, so that QEMU opens the files that its
-// description names, of the first type that stands there.
+// vmdkWithoutSize returns a VMDK whose header has no size. QEMU then opens the files that the descriptor names, with the
+// first type in the descriptor.
 func vmdkWithoutSize() []byte {
 	b := vmdk("# createType=\"monolithicFlat\"\n" + strings.Replace(fmt.Sprintf(goodVMDK, "monolithicSparse"), "SPARSE \"noble.vmdk\"", "FLAT \"/etc/shadow\" 0", 1))
 	binary.LittleEndian.PutUint64(b[12:], 0)
 	return b
 }
 
-// vmdkWithParentText is a VMDK with a good description, and another text where QEMU looks for the
-// name of a parent.
+// vmdkWithParentText returns a VMDK with a valid descriptor, and with text where QEMU looks for the name of a parent.
 func vmdkWithParentText(text string) []byte {
 	b := vmdk(text)
 	binary.LittleEndian.PutUint64(b[28:], 40)
@@ -147,13 +146,13 @@ func zstdWithWindow(size int) []byte {
 	var b bytes.Buffer
 	w, _ := zstd.NewWriter(&b, zstd.WithWindowSize(size), zstd.WithEncoderConcurrency(1))
 	_, _ = w.Write(randomImage(2<<20, 1))
-	_ = w.Flush() // now it cannot say that all of it is small
+	_ = w.Flush() // now the header cannot state that the content is small
 	_, _ = w.Write(randomImage(2<<20, 2))
 	_ = w.Close()
 	return b.Bytes()
 }
 
-// compressWith packs with a program of this machine, and skips without it.
+// compressWith compresses with a program of this machine, and skips the test if that is missing.
 func compressWith(t *testing.T, program string, content []byte) []byte {
 	t.Helper()
 	path, err := exec.LookPath(program)
@@ -190,7 +189,7 @@ func TestCompressedImageIsStoredAsIsAndUnpackedDuringUse(t *testing.T) {
 				t.Errorf("path = %s, want the suffix %s", img.Path, want)
 			}
 
-			// What a killed agent left unpacked goes.
+			// An unpacked copy that a killed agent left is removed.
 			stale := filepath.Join(g.to.Local, "old-0123456789ab.unpacked.raw")
 			if err := os.WriteFile(stale, nil, 0o644); err != nil {
 				t.Fatal(err)
@@ -258,7 +257,7 @@ func TestVerifyUnpackRecordsTheSizeAndLeavesNoCopy(t *testing.T) {
 	_, err = g.s.VerifyUnpack(t.Context(), img, 1<<20)
 	expect.Error(t, err, errdefs.ErrRefused, "exceeds 1 MiB")
 
-	for range 2 { // also when it was proved already
+	for range 2 { // also when the image was already verified
 		img, err = g.s.VerifyUnpack(t.Context(), img, 4<<20)
 		expect.NoError(t, "VerifyUnpack", err)
 		expect.Equal(t, "virtual bytes", img.Record.Virtual, 2<<20)

@@ -11,8 +11,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// Whatever comes from the network is read without a panic, and what is said of it
-// stays within bounds.
+// No input from the network may cause a panic, or a result that is out of bounds.
 
 func FuzzChecksumList(f *testing.F) {
 	f.Add([]byte(strings.Repeat("0", 64) + "  noble.img\n"))

@@ -72,10 +72,10 @@ type Store struct {
 
 	files  Roots
 	client *http.Client
-	stall  time.Duration // how long a sender may be silent
+	stall  time.Duration // how long a sender may send nothing
 	every  time.Duration // how often a part's progress is saved
-	// patience is how long to retry peers that have no data yet. lull is how long to retry peers
-	// that sent some data and then ran out. retry is the pause between attempts.
+	// peerStartTimeout is how long to retry peers that have no data yet. peerIdleTimeout is how long to retry peers
+	// that sent some data and then ran out. retryInterval is the pause between attempts.
 	patience, lull, retry time.Duration
 	// stalledPartTimeout is how long a part that has stopped growing is still served. Without this limit, two
 	// hosts could wait for each other.

@@ -48,7 +48,7 @@ func sha256Hex(b []byte) string { s := sha256.Sum256(b); return hex.EncodeToStri
 
 func ignoreProgress(int64, int64) {}
 
-// fetch is a fetch from the source with that much room.
+// fetch fetches an image from its source, with the given free space.
 func fetch(ctx context.Context, s *image.Store, src *homelabv1.ImageSource, to image.Folder, free int64, told func(n, total int64)) (image.Image, bool, error) {
 	job := image.Job{Source: src, To: to, WAN: true, Progress: func(t image.Progress) { told(t.Done, t.Total) }}
 	if free >= 0 {
@@ -63,7 +63,7 @@ func fetch(ctx context.Context, s *image.Store, src *homelabv1.ImageSource, to i
 	return img, changed, err
 }
 
-// newTestStore has one file root with one image in it, and a folder to fetch into.
+// newTestStore returns a store whose file root has one image, and a folder to fetch into.
 func newTestStore(t *testing.T, content []byte) (s *image.Store, url string, to image.Folder) {
 	t.Helper()
 	dir := t.TempDir()

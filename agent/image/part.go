@@ -293,7 +293,7 @@ func (p *part) digests() Digests {
 // isResumable reports whether a later fetch can resume from the part's data.
 func (p *part) isResumable() bool { return p.done > 0 && (p.want.Known() || p.etag != "") }
 
-// checkpoint syncs the data and then writes the sidecar, in the background and at most once per p.every.
+// checkpoint syncs the data and then writes the sidecar, in the background and at most once per p.checkpointInterval.
 func (p *part) checkpoint() {
 	if !p.isResumable() || time.Since(p.saved) < p.every {
 		return

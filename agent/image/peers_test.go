@@ -18,15 +18,15 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// host is another host's store as a peer: what is between them is left out.
+// host is another host's store as a peer, without the network.
 type host struct {
 	name string
 	g    *ground
-	// lies changes what it sends; dies ends what it sends after that many bytes.
+	// corrupt modifies the data that the peer sends. failAfter aborts the transfer after that many bytes.
 	lies func(b []byte, offset int64)
 	dies int64
 
-	// asks is called when it is asked, before it answers.
+	// onPull is called for each request, before the peer answers.
 	asks func()
 
 	mu    sync.Mutex
@@ -60,7 +60,7 @@ func (h *host) Pull(ctx context.Context, want image.Digests, offset int64) (imag
 	return image.PeerDownload{ReadCloser: r, Bytes: file.Bytes, Whole: file.Whole}, nil
 }
 
-// sendFile sends the file from an offset on, as far as the host lives.
+// sendFile sends the file from an offset on, until the host fails.
 func (h *host) sendFile(ctx context.Context, file *image.Upload, at int64, to io.Writer) error {
 	for {
 		b := make([]byte, 64<<10)
@@ -81,7 +81,7 @@ func (h *host) sendFile(ctx context.Context, file *image.Upload, at int64, to io
 	}
 }
 
-// peerWith is a host that has the file.
+// peerWith returns a host that has the file.
 func peerWith(t *testing.T, name string, content []byte) *host {
 	t.Helper()
 	g := newGround(t)
@@ -93,7 +93,7 @@ func peerWith(t *testing.T, name string, content []byte) *host {
 	return &host{name: name, g: g}
 }
 
-// pull is a fetch from peers only; it gives what was said of liars.
+// pull fetches only from peers. It also returns the reports about peers that sent wrong data.
 func (g *ground) pull(src *homelabv1.ImageSource, peers ...image.Peer) (from string, liars map[string]string, err error) {
 	g.t.Helper()
 	liars = make(map[string]string)
@@ -131,8 +131,7 @@ func TestPeersAreNotAskedWithoutDigest(t *testing.T) {
 	}
 }
 
-// stopsHalfway has a source of megs bytes say that it sent half of them, and go on when it
-// wantKind told to.
+// pauseHalfway makes a source of imageBytes bytes signal that it has sent half of them, and then wait for goOn.
 func stopsHalfway(s *wan.Server) (half, goOn chan struct{}) {
 	half = make(chan struct{})
 	goOn = make(chan struct{})
@@ -186,7 +185,7 @@ func TestBytesArePassedOnAsTheyCome(t *testing.T) {
 	})
 
 	<-half
-	<-passed // half of it reached the third while the source stood still
+	<-passed // half of the file reached the third host while the source was paused
 	close(goOn)
 	all.Wait()
 
@@ -198,8 +197,7 @@ func TestBytesArePassedOnAsTheyCome(t *testing.T) {
 	}
 }
 
-// All hosts of a run begin at once, and the one that a host should take the file from
-// may be a little later than itself.
+// All hosts of a run start at once, so a host's first peer may start slightly later than the host.
 func TestFirstPeerGetsGracePeriod(t *testing.T) {
 	content := randomImage(megs, 1)
 	late := &host{name: "pve2", g: newGround(t)}
@@ -213,7 +211,7 @@ func TestFirstPeerGetsGracePeriod(t *testing.T) {
 	}
 
 	g := newGround(t)
-	g.s = image.New(nil).Hurry(2e9, 200e9) // nobody waits for all of it
+	g.s = image.New(nil).Hurry(2e9, 200e9) // the test does not wait that long
 	var all sync.WaitGroup
 	all.Go(func() {
 		<-begun
@@ -403,8 +401,7 @@ func TestFilesArePassedOnByDigestOnly(t *testing.T) {
 	}
 }
 
-// TestPeersWithEqualPartsDoNotWaitForEachOther when the one that read the source
-// was lost: that is soon told, so that one of them may read on.
+// When the host that read the source is lost, the peers soon report that, so that one of them can continue the download.
 func TestPeersWithEqualPartsDoNotWaitForEachOther(t *testing.T) {
 	content := raw(1 << 20)
 	whole := peerWith(t, "pve1", content)
@@ -426,7 +423,7 @@ func TestPeersWithEqualPartsDoNotWaitForEachOther(t *testing.T) {
 	both.Wait()
 }
 
-// TestWrongDataIsDiscardedByEveryPeer who was given it as it came.
+// That applies to every peer to which the data was relayed.
 func TestWrongDataIsDiscardedByEveryPeer(t *testing.T) {
 	content := raw(1 << 20)
 	src := sourceWithDigest(content)

@@ -14,7 +14,7 @@ func TestUploadRespectsRateLimit(t *testing.T) {
 	content := randomImage(megs, 1)
 	pve2 := peerWith(t, "pve2", content)
 	synctest.Test(t, func(t *testing.T) {
-		// A transfer at work takes another rate up.
+		// A new rate also applies to a running transfer.
 		pve2.g.s.SetRate(1 << 20)
 		file, err := pve2.g.s.OpenUpload(image.Digests{SHA256: sha256Hex(content)}, 0, []image.Folder{pve2.g.to})
 		if err != nil {

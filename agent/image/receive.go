@@ -138,7 +138,7 @@ func (s *Store) readIntoRing(ctx context.Context, body io.Reader, r *ring) {
 	}
 }
 
-// writeFromRing copies the ring into the part's file, from the offset start on. Only write changes r.written.
+// writeFromRing copies the ring into the part's file, from the offset start on. No other function changes r.written.
 func (f *fetch) writeFromRing(r *ring, start, limit int64) error {
 	pushed := start
 	for {

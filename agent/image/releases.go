@@ -43,8 +43,8 @@ func (r Releases) Open(version, sha256 string) (f *os.File, size int64, err erro
 	return f, img.Record.Bytes, err
 }
 
-// Use records that a version is in use, and removes all others except the one that was used last. Nodes that an
-// upgrade has not reached, and a way back, need that one.
+// MarkUsed records that a version is in use, and removes all others except the one that was used last. A rollback needs that
+// version, and so do the nodes that an upgrade has not reached.
 func (r Releases) Use(version string) error {
 	now := time.Now()
 	err := os.Chtimes(r.Folder(version).Local, now, now)

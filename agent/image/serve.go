@@ -110,8 +110,8 @@ func (s *Store) partOf(want Digests) *part {
 	return nil
 }
 
-// Ready waits until the file's size is known, or data arrives from a source that states no size.
-// Otherwise a host that asks right at the start would never learn the size. Ready fails like Next.
+// WaitForSize waits until the file's size is known, or data arrives from a source that states no size.
+// Otherwise a host that asks right at the start would never learn the size. It fails like ReadNext.
 func (t *Upload) Ready(ctx context.Context) error {
 	if t.p == nil || t.Bytes > 0 {
 		return nil
@@ -174,7 +174,7 @@ func (s *Store) release(path string) {
 }
 
 // waitForData waits until the part has data past at, and returns how many bytes; 0 means the end of the
-// file. It waits at most dry for the part to grow. Otherwise, two hosts could wait for each other
+// file. It waits at most stallTimeout for the part to grow. Otherwise, two hosts could wait for each other
 // after losing the host that reads the source.
 func (p *part) waitForData(ctx context.Context, at int64, began int, dry time.Duration) (int64, error) {
 	limit := time.NewTimer(dry)

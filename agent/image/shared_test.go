@@ -10,8 +10,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// On shared storage the agents of two hosts have one folder. Both began the same part,
-// and one cut off what the other had written.
+// On shared storage, the agents of two hosts use one folder. If both wrote the same part, one would truncate the other's data.
 func TestSharedStorageIsFilledByOneHost(t *testing.T) {
 	content := randomImage(megs, 1)
 	s := wan.New(content)
@@ -78,7 +77,7 @@ func TestUnpackedCopyOfAnotherHostIsLeftAlone(t *testing.T) {
 	}
 }
 
-// Who began before it and got nothing takes the empty folder away with its part.
+// A host that started earlier and received nothing removes the empty folder with its part.
 func TestWaitingHostRecreatesFolder(t *testing.T) {
 	content := randomImage(megs, 1)
 	src := sourceWithDigest(content)

@@ -17,14 +17,14 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// randomImage is an image without holes.
+// randomImage returns an image without holes.
 func randomImage(size int, seed uint64) []byte {
 	b := make([]byte, size)
 	_, _ = wan.Synthetic{Seed: seed, Size: int64(size)}.ReadAt(b, 0)
 	return b
 }
 
-// ground is a folder of one host, and what fetches into it.
+// fixture is the image folder and the store of one host.
 type ground struct {
 	t  *testing.T
 	s  *image.Store
@@ -36,7 +36,7 @@ func newGround(t *testing.T) *ground {
 	return &ground{t: t, s: image.New(nil).Hurry(2*time.Second, 2*time.Second), to: image.FolderOf(t.TempDir(), "local", "/var/lib/vz", "")}
 }
 
-// afterRestart is the ground after the agent was killed.
+// afterRestart returns the fixture as it is after the agent was killed.
 func (g *ground) afterRestart() *ground {
 	return &ground{t: g.t, s: image.New(nil).Hurry(2*time.Second, 2*time.Second), to: g.to}
 }
@@ -188,7 +188,7 @@ func TestTruncatedDownloadTriesMirrorAndReportsReceivedSize(t *testing.T) {
 	g.wantKind(err, errdefs.ErrUnavailable, "2 MiB of 4 MiB")
 	g.wantNoPartialFiles()
 
-	// With a checksum it does, and what was there stays for the next time.
+	// With a checksum the download is resumed, and the received data is kept for the next fetch.
 	g = newGround(t)
 	again := wan.New(content)
 	known := &homelabv1.ImageSource{Name: "noble", Url: src.GetUrl(), Sha256: sha256Hex(content)}
@@ -224,7 +224,7 @@ func TestFetchRefusesDataPastTheContentLength(t *testing.T) {
 		_, err := g.fetch(src)
 		g.wantRefused(err, "is longer than its announced length of 4194304 bytes")
 	}
-	// One that states no length goes on past the one that the step knows.
+	// A server that states no length sends more than the size that the step knows.
 	g := newGround(t)
 	s := wan.New(randomImage(megs+100, 1))
 	s.NoLength = true
@@ -340,7 +340,7 @@ func TestFetchHandlesServerResponses(t *testing.T) {
 		expect.Equal(t, fmt.Sprint("requests with status ", status), len(s.Requests()), attempts)
 	}
 
-	// All of them are named, and one that refused counts.
+	// The error names all sources, and a refusal decides its kind.
 	g = newGround(t)
 	missing := wan.New(nil)
 	page := wan.New(nil)
@@ -413,8 +413,7 @@ func TestStalledServerEndsAttempt(t *testing.T) {
 	}
 }
 
-// interruptHalfway fetches until about half of the file is there, as an agent that is killed
-// then, and gives how much the part holds.
+// interruptHalfway fetches about half of the file, and then stops like an agent that is killed.
 func (g *ground) interruptHalfway(src *homelabv1.ImageSource, s *wan.Server) {
 	g.t.Helper()
 	ctx, kill := context.WithCancel(g.t.Context())
@@ -431,7 +430,7 @@ func (g *ground) interruptHalfway(src *homelabv1.ImageSource, s *wan.Server) {
 
 	go func() {
 		<-reached
-		for { // what was sent is there
+		for { // wait until the sent data has arrived
 			if p := g.s.Parts([]image.Folder{g.to}); len(p) == 1 && p[0].GetDoneBytes() >= megs/2 && p[0].GetActive() {
 				kill()
 				return
@@ -462,7 +461,7 @@ func TestKilledFetchResumesFromItsPart(t *testing.T) {
 	}
 }
 
-// TestRemoveDeletesPartialDownloads, also where there is no whole file.
+// The parts are deleted even if there is no complete file.
 func TestRemoveDeletesPartialDownloads(t *testing.T) {
 	content := randomImage(megs, 1)
 	g := newGround(t)

@@ -51,7 +51,7 @@ func (d disk) isEmpty() bool {
 	return d.blkid == blkidNothing && d.zeroEnds && d.fileSystem+d.partitions == ""
 }
 
-// byHand is the fix for a disk that people must look after themselves.
+// manualMountFix is the fix for a disk that the user must mount.
 const byHand = "\nto mount the disk yourself, remove its mount key from the Spec"
 
 // diskRefusal returns why the disk is neither formatted nor mounted, or no text.
@@ -121,8 +121,8 @@ func (g guestState) folderRefusal(d disk, vacated bool) remediation.Text {
 	return remediation.Text{}
 }
 
-// bothHaveFiles is the refusal of a disk that is not empty, for a folder that has files. Its fix puts those where no
-// removal of k3s deletes them.
+// bothHaveFilesRefusal returns the refusal to mount a disk with data on a folder that has files. Its fix moves the files to
+// where no removal of k3s deletes them.
 func bothHaveFiles(guest string, d disk) remediation.Text {
 	aside := d.folder + ".old"
 	if isWithin(d.folder, "/var/lib/rancher") {

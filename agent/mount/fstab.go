@@ -28,8 +28,8 @@ func (e entry) slot() string {
 	return ""
 }
 
-// userOptions returns the options that a person has chosen for the file system, such as noatime. Those that say when it
-// is mounted are left out, because they could contradict bootOptions.
+// userOptions returns the options that a user has chosen for the file system, such as noatime. It skips those that say when
+// to mount, because they could contradict bootOptions.
 func (e entry) userOptions() string {
 	return strings.Join(slices.Insert(slices.DeleteFunc(slices.Clone(e.options), func(o string) bool {
 		return strings.HasPrefix(o, "x-") || strings.HasPrefix(o, "comment=") || slices.Contains([]string{"defaults", "nofail", "noauto", "_netdev"}, o)

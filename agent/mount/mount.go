@@ -39,12 +39,12 @@ type Shell interface {
 // Request names the mounts to change. All others stay as they are.
 type Request struct {
 	Guest string
-	// Folders has the new folder of each slot. An empty one ends the mount.
+	// Folders has the new folder of each slot. An empty folder removes the mount.
 	Folders map[string]string
 	// Staying are the slots whose disks stay in the VM. Any other disk is not unmounted, because its users run until
 	// the guest stops.
 	Staying []string
-	// Thin has the storages on which a disk takes room only as it is written, by slot.
+	// Thin has the thin-provisioned storages, by slot.
 	Thin map[string]Storage
 	// Progress is called before each phase of a move.
 	Progress func(text string)
@@ -63,8 +63,8 @@ type Result struct {
 	Reused []string
 }
 
-// Apply changes the mounts. It checks all disks and folders before it changes any, and returns ErrRefused with the way
-// out. It is safe to repeat.
+// Apply changes the mounts. It checks all disks and folders before it changes any, and returns ErrRefused with the fix.
+// It is safe to repeat.
 func Apply(ctx context.Context, shell Shell, req Request) (Result, error) {
 	j := &job{shell: shell, req: req}
 	if len(req.Folders) == 0 {
@@ -97,7 +97,7 @@ func Apply(ctx context.Context, shell Shell, req Request) (Result, error) {
 	return j.result, err
 }
 
-// endInterruptedMoves ends the interrupted moves onto the request's disks, and reads the guest's state after that.
+// resolveInterruptedMoves finishes or cancels the interrupted moves onto the request's disks, and then reads the guest's state.
 func (j *job) endInterruptedMoves(ctx context.Context) error {
 	for _, slot := range slices.Sorted(maps.Keys(j.req.Folders)) {
 		r, found, err := j.loadRecord(ctx, slot)
@@ -115,7 +115,7 @@ func (j *job) endInterruptedMoves(ctx context.Context) error {
 	return nil
 }
 
-// optionsFor returns the options of a disk's mount. People's options stay, also those of a line that cloud-init wrote.
+// optionsFor returns the options of a disk's mount. It keeps the user's options, also those of a line that cloud-init wrote.
 func (j *job) optionsFor(d disk) string {
 	return j.table.find(func(e entry) bool { return e.slot() == d.slot || (e.slot() == "" && e.folder == d.folder) }).userOptions()
 }
@@ -164,7 +164,7 @@ func (j *job) readState(ctx context.Context) error {
 	return err
 }
 
-// entriesToUnmount returns the agent's lines whose folders are given up.
+// entriesToUnmount returns the agent's fstab lines whose mounts are no longer wanted.
 func (j *job) entriesToUnmount() fstab {
 	return slices.DeleteFunc(slices.Clone(j.table), func(e entry) bool {
 		folder, named := j.req.Folders[e.slot()]
@@ -218,7 +218,7 @@ func notMountedError(d disk, why remediation.Text) error {
 	return errdefs.Errorf(errdefs.ErrRefused, "%s is not mounted at %s: %s\n%v", d.slot, d.folder, why, remediation.Apply.To("then"))
 }
 
-// format gives a disk that is provably empty a file system, and returns it with that.
+// formatDisk creates a file system on a disk that is provably empty, and returns the updated disk.
 func (j *job) format(ctx context.Context, d disk) (disk, error) {
 	if !d.isEmpty() {
 		return d, nil
@@ -228,8 +228,8 @@ func (j *job) format(ctx context.Context, d disk) (disk, error) {
 	return d, err
 }
 
-// unmount frees the folders that are given up. One that is in use stays mounted until the next boot, unless a disk
-// needs it now.
+// unmountFolders removes the mounts that are no longer wanted. A folder that is in use stays mounted until the next boot,
+// unless a disk needs it now.
 func (j *job) unmount(ctx context.Context) error {
 	for _, e := range j.entriesToUnmount() {
 		overlaps := func(folder string) bool { return folder != "" && diskslot.Overlap(folder, e.folder) }

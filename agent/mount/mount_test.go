@@ -26,7 +26,7 @@ func fstabLine(folder, fileSystem, options string) string {
 	return scsi1 + " " + folder + " " + fileSystem + " " + options + "," + bootOptions + " 0 2\n"
 }
 
-// fakeGuest answers the scripts that read, and notes the others.
+// fakeGuest answers the read-only scripts, and records the others.
 type fakeGuest struct {
 	disk, fstab, mounts string
 	busy                bool

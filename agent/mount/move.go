@@ -65,7 +65,7 @@ func forEachMove(ctx context.Context, shell Shell, req Request, do func(*job, co
 	return j.result, nil
 }
 
-// beginMove returns the record of a slot's move to a folder. It ends an interrupted move to another folder.
+// beginMove returns the record of a slot's move to a folder. It cancels an interrupted move to another folder.
 func (j *job) beginMove(ctx context.Context, slot, folder string) (record, error) {
 	r, found, err := j.loadRecord(ctx, slot)
 	if err != nil || (found && r.Folder == folder) {
@@ -99,7 +99,7 @@ func (j *job) hasSwitched(r record) bool {
 	return r.Listing != "" && j.table.entryForSlot(r.Slot).folder == r.Folder
 }
 
-// abortMove lets the folder's users work on after a failure, unless the disk has taken the folder's place.
+// abortMove restarts the folder's users after a failure, unless the disk has replaced the folder.
 func (j *job) abortMove(ctx context.Context, slot string) error {
 	r, found, err := j.loadRecord(ctx, slot)
 	if err != nil || !found || j.hasSwitched(r) {
@@ -170,7 +170,7 @@ func notMovedError(r record, why remediation.Text) error {
 // putVolumesBack returns the volumes of pods to their folder. Earlier releases put them aside when they removed k3s.
 const putVolumesBack = `[ -e "$1" ] || [ ! -d /var/lib/rancher/hl-storage ] || { mkdir -p /var/lib/rancher/k3s && mv -T /var/lib/rancher/hl-storage "$1"; }`
 
-// prepareDisk returns the disk, with a file system that has room and no files.
+// prepareDisk returns the disk, with an empty file system that has enough space.
 func (j *job) prepareDisk(ctx context.Context, r *record) (disk, error) {
 	d, err := j.inspectDisk(ctx, r.Slot, r.Folder)
 	if err != nil || j.hasSwitched(*r) {
@@ -217,7 +217,7 @@ func (j *job) prepareDisk(ctx context.Context, r *record) (disk, error) {
 	return d, nil
 }
 
-// roomRefusal judges the result of measure.
+// spaceRefusal returns why the files do not fit on the disk, or no text. measured is the output of the verb measure.
 func (j *job) roomRefusal(d disk, measured map[string]string) remediation.Text {
 	if measured["files"] != "" {
 		return bothHaveFiles(j.name, d)
@@ -235,7 +235,7 @@ func (j *job) roomRefusal(d disk, measured map[string]string) remediation.Text {
 	used := number("used", 0) << 10
 	free := number("free", available) << 10
 	files := number("count", 0)
-	// Btrfs counts none.
+	// Btrfs reports no inode count.
 	inodes := number("inodes", total)
 	freeInodes := number("inodes", available)
 

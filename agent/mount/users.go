@@ -185,7 +185,7 @@ func (j *job) node() pods.Member {
 	return pods.Member{Shell: j.shell, Progress: j.req.Progress, Warn: func(text string) { j.result.Warnings = append(j.result.Warnings, text) }}
 }
 
-// stopPods ends the pods that still use the folder, and their mounts. Pods outlive k3s, which starts them again.
+// stopPods stops the pods that still use the folder, and removes their mounts. Pods outlive k3s, which starts them again.
 func (j *job) stopPods(ctx context.Context, folder string) error {
 	u, err := j.findUsers(ctx, folder)
 	if err != nil {

@@ -13,11 +13,11 @@ import (
 const (
 	// readingLife is how long a reading is used while nothing is known to have changed.
 	readingLife = 3 * time.Hour
-	// unfinishedLife is that time for a reading during an installation.
+	// unfinishedMaxAge replaces readingMaxAge for a reading during an installation.
 	unfinishedLife = 30 * time.Second
 	// retryPause follows a background reading that has failed.
 	retryPause = time.Minute
-	// restFactor times its duration follows a reading. The host's files change all the time while a person runs apt.
+	// restFactor is the pause after a reading, as a multiple of its duration. The host's files change constantly while a user runs apt.
 	restFactor = 20
 	// refreshLife is how long downloaded lists count as new. A plan and its run both ask for them.
 	refreshLife = 5 * time.Minute
@@ -76,7 +76,7 @@ func (c *cache) get(key, bootID, stamp string, now time.Time) (p *homelabv1.Pack
 	return p, due
 }
 
-// occupy keeps background readings away from a machine, until the returned function is called.
+// suspendReadings prevents background readings of a machine, until the returned function is called.
 func (c *cache) occupy(key string) (release func()) {
 	c.withEntry(key, func(e *entry) { e.users++ })
 	return func() { c.release(key, time.Time{}) }

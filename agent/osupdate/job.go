@@ -82,7 +82,7 @@ func (m *machine) followJob(ctx context.Context, job packages.Job, e step.Emit) 
 	return job, err
 }
 
-// pollJob returns the next state of a job. A running job may restart sshd or the network, so poll then waits for an answer.
+// pollJob returns the next state of a job. A running job may restart sshd or the network, so pollJob then waits for an answer.
 func (m *machine) pollJob(ctx context.Context, job packages.Job, e step.Emit) (packages.Job, error) {
 	var out []byte
 	var err error

@@ -24,7 +24,7 @@ type Updater struct {
 	due    chan *machine // for Watch
 }
 
-// New returns the machines of the named host. Observations have no packages unless Watch runs.
+// New returns an Updater for the named host. Observations have no packages unless Watch runs.
 func New(name string, h *host.Host, guests *guest.Finder, now func() time.Time) *Updater {
 	return &Updater{name: name, host: h, guests: guests, now: now, due: make(chan *machine, 256)}
 }

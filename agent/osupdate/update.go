@@ -42,7 +42,7 @@ func (u *Updater) download(ctx context.Context, m *machine, confirmed *homelabv1
 	if r.Downloaded() {
 		return step.Done(false, "nothing is left to download"), nil
 	}
-	if r.DpkgInterrupted { // the repair restarts services, so it waits for the machine's turn
+	if r.DpkgInterrupted { // the repair restarts services, so it waits for the update of this machine
 		return step.Done(false, "dpkg was interrupted, so the installation repairs that first, and then downloads"), nil
 	}
 
@@ -108,7 +108,7 @@ func (m *machine) decideReboot(result *agentv1.StepResult, after *homelabv1.Pack
 	return result, nil
 }
 
-// explainInstallFailure adds to the failure of an installation what modules have to do with it.
+// explainInstallFailure adds the role of kernel modules to the error of a failed installation.
 func (u *Updater) explainInstallFailure(ctx context.Context, m *machine, failure error) error {
 	if errdefs.KindOf(failure) != "" || errors.Is(failure, errInterrupted) || ctx.Err() != nil {
 		return failure

@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// section is a part of a script's output.
+// section returns one section of a script's output.
 func section(name, text string) string {
 	return fmt.Sprintf("@@hl begin %s\n%s\n@@hl end %[1]s 0\n", name, text)
 }
@@ -29,7 +29,7 @@ var (
 	noUpdates = section("apt", "")
 )
 
-// endedJob is an installation that has ended. One that was interrupted has no exit code.
+// endedJob returns the state of a finished installation. An interrupted one has no exit code.
 func endedJob(exit string) string {
 	return section("job", "install 1") + section("installed", "1") + section("settings", "") + section("exit", exit)
 }

@@ -13,7 +13,7 @@ func (u *Updater) OfHost(bootID string) *homelabv1.Packages {
 	return u.cachedPackages(u.hostMachine(), bootID)
 }
 
-// OfGuest is OfHost for a guest. Watch reads it over sh, the SSH connection of the observation.
+// GuestPackages is HostPackages for a guest. Watch reads the guest over sh, the SSH connection of the observation.
 func (u *Updater) OfGuest(want *homelabv1.GuestWant, bootID string, sh *guest.Shell) *homelabv1.Packages {
 	m := u.guestMachine(want)
 	m.shell = borrowedShell{sh}

@@ -35,7 +35,7 @@ var (
 
 var errNoRuntime = errors.New("containerd cannot stop the pods")
 
-// listMode says what list does if containerd does not answer.
+// listMode says what listPods does if containerd does not answer.
 type listMode string
 
 const (
@@ -46,7 +46,7 @@ const (
 // noRuntime is the exit code of list.sh if containers run, and containerd does not answer.
 const noRuntime = 3
 
-// container is an entry of crictl ps. The kubelet copies all that a container's end needs into its annotations.
+// container is an entry of crictl ps. The kubelet copies all that is needed to stop a container into its annotations.
 type container struct {
 	ID       string
 	Sandbox  string `json:"podSandboxId"`
@@ -94,7 +94,7 @@ func (m Member) listPods(ctx context.Context, mode listMode) ([]*pod, error) {
 	if err != nil {
 		return nil, err
 	}
-	noted, _, _ := k3s.ParsePage[notedPod](note.Stdout) // there may be no note
+	noted, _, _ := k3s.ParsePage[notedPod](note.Stdout) // the priorities may not have been saved
 	// The pattern ends above the mounts, which may hang.
 	volumes, err := m.Shell.Run(ctx, "echo /var/lib/kubelet/pods/*/volume*/*", nil)
 	if err != nil {
@@ -151,7 +151,7 @@ func podOf(c container, hasClaim bool) *pod {
 	}
 }
 
-// releaseRuntime stops the containerd that list may have started. If that fails, the next start or removal of k3s stops it.
+// releaseRuntime stops the containerd that listPods may have started. If that fails, the next start or removal of k3s stops it.
 func (m Member) releaseRuntime(ctx context.Context) {
 	_, _ = m.Shell.Run(ctx, "timeout -k 1 20 systemctl stop "+k3s.RuntimeUnit, nil)
 }

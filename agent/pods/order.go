@@ -29,7 +29,7 @@ type pod struct {
 	hasClaim     bool
 	grace        time.Duration
 	containers   []container
-	sidecars     []container // they end after the others
+	sidecars     []container // they stop after the other containers
 }
 
 func groupByPriority(priority int) group {
@@ -72,7 +72,7 @@ func withDependants(running []*pod, uids []string) []*pod {
 	return filterPods(running, func(p *pod) bool { return slices.Contains(uids, p.uid) || (p.hasClaim && p.group < last) })
 }
 
-// firstGroup returns the pods that end next, the longest grace period first.
+// firstGroup returns the pods that stop next, the longest grace period first.
 func firstGroup(pods []*pod) []*pod {
 	first := critical
 	for _, p := range pods {

@@ -1,5 +1,5 @@
 // Package pods stops the pods of a node without a drain, as a kubelet would: each container gets its preStop hook, its
-// stop signal and its grace period, and applications end before their storage.
+// stop signal and its grace period, and applications stop before their storage.
 //
 // It works through containerd alone, so it needs neither the API nor a kubelet. k3s must be stopped first, or its kubelet
 // would start the containers again.
@@ -37,18 +37,18 @@ type Member struct {
 	Warn func(text string)
 }
 
-// Of returns a Member that reports to a step.
+// NewNode returns a Node that reports to a step.
 func Of(shell Shell, e step.Emit, phase string) Member {
 	return Member{Shell: shell, Progress: func(text string) { e.Progress(phase, text) }, Warn: e.Warn}
 }
 
-// NotePriorities saves what only the API knows of the node's pods, until its next boot. Call it before k3s stops. If the API
-// does not answer, the last note stays.
+// SavePriorities saves what only the API knows of the node's pods, until its next boot. Call it before k3s stops. If the API
+// does not answer, the previous file stays.
 func (m Member) NotePriorities(ctx context.Context) {
-	_, _ = m.Shell.Run(ctx, notePrioritiesScript, nil) // without a note, the pods' volumes decide the order
+	_, _ = m.Shell.Run(ctx, notePrioritiesScript, nil) // without the file, the pods' volumes decide the order
 }
 
-// ExceedsShutdownGrace reports whether an application asks for more time than the kubelet gives it at a shutdown. It notes the
+// ExceedsShutdownGrace reports whether an application asks for more time than the kubelet gives it at a shutdown. It saves the
 // priorities first.
 func (m Member) ExceedsShutdownGrace(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // the guest may be stopped because it hangs
@@ -67,12 +67,12 @@ func (m Member) ExceedsShutdownGrace(ctx context.Context) bool {
 func (m Member) EndApplications(ctx context.Context) error {
 	err := m.stopByGroup(ctx, applicationPods)
 	if errors.Is(err, errNoRuntime) {
-		return nil // EndAll follows
+		return nil // StopAll follows
 	}
 	return err
 }
 
-// EndAll ends all pods.
+// StopAll stops all pods.
 func (m Member) EndAll(ctx context.Context) error {
 	err := m.stopByGroup(ctx, func(running []*pod) []*pod { return running })
 	if !errors.Is(err, errNoRuntime) {
@@ -83,7 +83,7 @@ func (m Member) EndAll(ctx context.Context) error {
 	return err
 }
 
-// End ends the pods with those uids, and the applications whose volumes they may serve. The caller checks what is left.
+// StopPods stops the pods with those uids, and the applications whose volumes they may serve. The caller checks what is left.
 func (m Member) End(ctx context.Context, uids []string) error {
 	err := m.stopByGroup(ctx, func(running []*pod) []*pod { return withDependants(running, uids) })
 	if errors.Is(err, errNoRuntime) {
@@ -93,7 +93,7 @@ func (m Member) End(ctx context.Context, uids []string) error {
 	return err
 }
 
-// Signal is the last resort for processes that containerd has not ended. They get SIGTERM, and SIGKILL after 30 s.
+// KillProcesses is the last resort for processes that containerd has not stopped. They get SIGTERM, and SIGKILL after 30 s.
 func (m Member) Signal(ctx context.Context, pids []string) error {
 	_, err := m.Shell.Run(ctx, sh.WithArgs(signalScript, pids...), nil)
 	return err
@@ -103,10 +103,10 @@ func (m Member) warnOfSignals(cause error) {
 	m.Warn("all pods are terminated at once, with SIGTERM and a grace period of 30 s: " + cause.Error())
 }
 
-// attempts is how often a group is stopped. The containerd of a k3s that has just stopped may end during the first attempt.
+// stopAttempts is how often a group is stopped. The containerd of a k3s that has just stopped may exit during the first attempt.
 const attempts = 2
 
-// stopByGroup ends the pods that pick chooses, one group after the other.
+// stopByGroup stops the pods that pick chooses, one group after the other.
 func (m Member) stopByGroup(ctx context.Context, pick func(running []*pod) []*pod) error {
 	running, err := m.listPods(ctx, startIfDown)
 	if running == nil && err == nil {
@@ -132,7 +132,7 @@ func (m Member) stopByGroup(ctx context.Context, pick func(running []*pod) []*po
 	return err
 }
 
-// stopGroup ends the pods of one group, which are sorted by their grace periods.
+// stopGroup stops the pods of one group, which are sorted by their grace periods.
 func (m Member) stopGroup(ctx context.Context, pods []*pod) error {
 	slowest := pods[0]
 	m.Progress(fmt.Sprintf("stopping %s (%d); %s may take %s", slowest.group, len(pods), slowest.name, human.Span(slowest.grace)))

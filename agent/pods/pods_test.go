@@ -12,12 +12,12 @@ import (
 	"github.com/homeiac/homelab/agent/guest"
 )
 
-// fakeGuest has containers that end when a script stops them.
+// fakeGuest has containers that exit when a script stops them.
 type fakeGuest struct {
 	running  map[string]string // by id: the entry of crictl ps
 	note     string
 	broken   bool // containerd does not start
-	stubborn bool // no container ends
+	stubborn bool // no container exits
 	rounds   []string
 	scripts  string
 	warnings []string

@@ -12,10 +12,12 @@ import (
 //go:embed stop.sh
 var stopSh string
 
-// lanes is how many pods end at a time. Each container needs a crictl of its own, and a hundred would fill a small guest's memory.
+// maxParallelStops is how many pods stop at a time. Each container needs its own crictl, and a hundred would fill a small
+// guest's memory.
 const lanes = 8
 
-// stopScript ends the pods, and prints warnings. It then flushes what they have written, while their storage still runs.
+// stopScript returns a script that stops the pods, and prints warnings. It then flushes what the pods have written, while
+// their storage still runs.
 func stopScript(pods []*pod) string {
 	var script strings.Builder
 	script.WriteString(guest.LocalPath + "\n" + stopSh)

@@ -65,7 +65,7 @@ func (e Emit) Warn(text string) {
 	e(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "warning", Text: text})
 }
 
-// Warnf is like Warn, and keeps the ways out among its arguments.
+// Warnf is like Warn, and keeps the fixes among its arguments.
 func (e Emit) Warnf(format string, args ...any) {
 	text, ways := remediation.Textf(format, args...).Fields()
 	e(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "warning", Text: text, WaysOut: ways})

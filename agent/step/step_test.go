@@ -58,7 +58,7 @@ func TestWaitPollsFastAtFirstAndReportsReason(t *testing.T) {
 		if last := looks[len(looks)-1] - looks[len(looks)-2]; last != 2*time.Second {
 			t.Errorf("the last pause was %s", last)
 		}
-		// Not at every Check: when the text changes, and every 5 s.
+		// Progress is not reported at every check, but when the text changes, and every 5 s.
 		if want := []string{"SSH refused", "SSH refused", "SSH refused", "cloud-init runs"}; !slices.Equal(said, want) {
 			t.Errorf("said = %v, want %v", said, want)
 		}
@@ -73,7 +73,7 @@ func TestWaitTimesOutWithReason(t *testing.T) {
 		err := Emit(func(*homelabv1.Event) {}).Wait(t.Context(), Waiting{Phase: "x", Limit: 30 * time.Second, Check: func(ctx context.Context) (bool, string, error) {
 			return false, "the API", nil
 		}, Overdue: func(text string) error { waited = text; return late }})
-		// It is for nobody to try again at once.
+		// The controller must not retry a timeout.
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatalf("Wait: got %v, want context.DeadlineExceeded", err)
 		}
@@ -90,7 +90,7 @@ func TestWaitTimesOutWithReason(t *testing.T) {
 			t.Errorf("duration = %v, want %v", got, 30*time.Second)
 		}
 
-		// A look that hangs is cut off by the limit, and is not its own error.
+		// A check that hangs is interrupted by the timeout, and its own error is not returned.
 		err = Emit(func(*homelabv1.Event) {}).Wait(t.Context(), Waiting{Phase: "x", Limit: time.Second, Check: func(ctx context.Context) (bool, string, error) {
 			<-ctx.Done()
 			return false, "", ctx.Err()
@@ -102,7 +102,7 @@ func TestWaitTimesOutWithReason(t *testing.T) {
 			t.Errorf("hung Check: error = %q, want late", got)
 		}
 
-		// Ended from outside it is not overdue.
+		// A cancelled wait is not a timeout.
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
 		err = Emit(func(*homelabv1.Event) {}).Wait(ctx, Waiting{

@@ -25,10 +25,10 @@ const (
 
 // Waiting describes a condition to wait for.
 type Waiting struct {
-	// Phase names the wait in progress events ("booting"). Limit is its timeout.
+	// Phase names the wait in progress events ("booting"). Timeout is its maximum duration.
 	Phase string
 	Limit time.Duration
-	// Before is how long the phase has already lasted. Events show Before plus Limit as the limit.
+	// Before is how long the phase has already lasted. Events show Before plus Timeout as the limit.
 	Before time.Duration
 	// Check reports whether the condition holds, or describes what is missing. An error ends the
 	// wait.
@@ -96,7 +96,7 @@ func (w Waiting) timeoutOrCancelError(ctx context.Context, began time.Time, said
 	return Overduef("%v", w.Overdue(said))
 }
 
-// Overduef returns an OverdueError that keeps the fixes among its arguments.
+// Timeoutf returns a TimeoutError that keeps the fixes among its arguments.
 func Overduef(format string, args ...any) error {
 	text := remediation.Textf(format, args...)
 	return remediation.Worded(OverdueError(text.Words), text.Ways)

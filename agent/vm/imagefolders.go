@@ -49,8 +49,8 @@ func (s *Images) listParts(path string, folders []image.Folder) []*homelabv1.Ima
 // hungFetchTimeout is how long a folder may be unreachable during a fetch, as long as a sender may be.
 const hungFetchTimeout = time.Minute
 
-// fetchUnlessHung gives a fetch up when its storage or its source file stops answering. A fetch has no other timeout.
-// It ends by itself when the folder is back, and until then no other fetch begins there.
+// fetchUnlessHung abandons a fetch when its storage or its source file stops answering. A fetch has no other timeout.
+// The abandoned fetch returns when the folder answers again, and until then no other fetch begins there.
 func (s *Images) fetchUnlessHung(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -54,7 +54,7 @@ func (s *migration) migrate(ctx context.Context, req *agentv1.RunRequest, e step
 	return step.Done(true, "VM %d is on %s", id.GetVmid(), to.GetNode()), nil
 }
 
-// send migrates the VM, if need be without its cloud-init drive. A VM that stays gets that back.
+// migrateVM migrates the VM, without its cloud-init drive if necessary. If the migration fails, it restores that drive.
 func (s *migration) send(ctx context.Context, req *agentv1.RunRequest, e step.Emit) error {
 	id := req.GetWant().GetIdentity()
 	if req.GetStep().GetEjectsCloudInit() {

@@ -69,7 +69,7 @@ func (s *settings) mount(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	return step.Done(true, "%s", strings.Join(result.Done, "; ")), nil
 }
 
-// thinStorages returns the storages of the VM's disks that allocate room as it is written, if their free space is known.
+// thinStorages returns the thin-provisioned storages of the VM's disks, if their free space is known.
 func thinStorages(o *homelabv1.Observation, vm *homelabv1.VirtualMachine) map[string]mount.Storage {
 	thin := map[string]mount.Storage{}
 	for _, d := range vm.GetDisks() {

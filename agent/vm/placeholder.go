@@ -175,7 +175,7 @@ func (s *placeholders) detach(ctx context.Context, req *agentv1.RunRequest, e st
 	return r, nil
 }
 
-// setBackup puts a VM's system disk into backups, or leaves it out, as want says. A failure is only a remark for the
+// setBackup includes a VM's system disk in backups, or excludes it, as want says. A failure is only a remark for the
 // step's result: the disk has moved, and the next plan shows a guest's wrong setting.
 func (s *placeholders) setBackup(ctx context.Context, id *homelabv1.Identity, vm *homelabv1.VirtualMachine, want *homelabv1.Hardware, e step.Emit) (remark string) {
 	slot := vm.GetHardware().GetSystemDisk().GetSlot()
@@ -282,7 +282,7 @@ func (s *placeholders) ensurePlaceholder(ctx context.Context, req *agentv1.RunRe
 	return s.intents.Close(id.GetVmid())
 }
 
-// placeholderVMName returns the name in Proxmox of a VM that keeps disks of a guest.
+// placeholderVMName returns the name in Proxmox of a guest's placeholder VM.
 func placeholderVMName(id *homelabv1.Identity, guest string) string {
 	if _, ok := mark.KeptOf(id.GetGuest()); ok {
 		return "hl-kept-" + guest

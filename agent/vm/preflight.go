@@ -54,8 +54,8 @@ func checkResources(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 	return checkDevices(o, hw)
 }
 
-// checkFitsHost checks that a VM is no larger than the host. Whether it fits beside the other guests is for the planner to say: a
-// second account could refuse a guest whose predecessor was just destroyed.
+// checkFitsHost checks that a VM is no larger than the host. The planner decides whether it fits beside the other guests,
+// because a second calculation could refuse a guest whose previous VM was just destroyed.
 func checkFitsHost(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 	switch {
 	case o.GetCpus() > 0 && hw.GetCpus() > o.GetCpus():

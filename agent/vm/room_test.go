@@ -86,7 +86,7 @@ func TestUnpackedCopyLeavesRoomOnRootFileSystem(t *testing.T) {
 	}
 }
 
-// stuck is a driver whose Proxmox does not come back from its storages.
+// hungDriver is a driver whose Storages call hangs.
 type stuck struct{ driver.Full }
 
 func (stuck) Storages(ctx context.Context) ([]*homelabv1.Storage, error) {

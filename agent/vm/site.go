@@ -30,7 +30,7 @@ type site struct {
 // observe reads the host's current facts from its files.
 func (s *site) observe() *homelabv1.Observation { return s.host.Observe(s.now()) }
 
-// checkHostReady returns an error if the host must not be changed now (see host.Ready).
+// checkHostReady returns an error if the host must not be changed now (see host.CheckReady).
 func (s *site) checkHostReady() error { return host.Ready(s.observe()) }
 
 // inspect returns a VMID's VM and its volumes on the given storages (all, if none are given). Other

@@ -120,7 +120,7 @@ func (s *power) cutPower(ctx context.Context, id *homelabv1.Identity, e step.Emi
 	return nil
 }
 
-// prepareShutdown tries to stop k3s and to end the pods, unless the kubelet ends them at the shutdown, with enough time.
+// prepareShutdown tries to stop k3s and the pods, unless the kubelet gives the pods enough time at the shutdown.
 func (s *power) prepareShutdown(ctx context.Context, want *homelabv1.GuestWant, e step.Emit) {
 	reach, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()

@@ -24,8 +24,8 @@ func (s *site) tryStorages(ctx context.Context, id *homelabv1.Identity, storages
 	return fmt.Errorf("recreating the VM would fail: %w", err)
 }
 
-// storagesToTry returns the storages on which the replacement of vm gets new disks. It leaves out a thick storage that has
-// room only after the destruction.
+// storagesToTry returns the storages on which the replacement of vm gets new disks. It skips a thick storage that has
+// enough space only after the destruction.
 func storagesToTry(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, hw *homelabv1.Hardware) []string {
 	added := slices.DeleteFunc(slices.Clone(hw.GetDataDisks()), func(d *homelabv1.Disk) bool { return volumeInSlot(vm, d.GetSlot()) != "" })
 	return slices.DeleteFunc(storagesOf(append(added, hw.GetSystemDisk())...), func(name string) bool {

@@ -70,7 +70,7 @@ func Handlers(c Config) map[homelabv1.Action]step.Handler {
 	}
 }
 
-// These types group the steps by subject. Each embeds unfinished, so it can finish or undo
+// These types group the steps by subject. Each embeds intentKeeper, so it can finish or undo
 // interrupted work on a VM.
 type (
 	creation struct {

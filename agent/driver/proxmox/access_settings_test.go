@@ -22,7 +22,7 @@ acl:0:/vms/201:ann@pve:PVEVMUser:
 
 const rules = "[OPTIONS]\nenable: 1\n\n[RULES]\nIN SSH(ACCEPT)\n"
 
-// newHostWithAccessSettings is a VM in a pool, with permissions and a firewall.
+// newHostWithAccessSettings returns a host with a VM that has a pool, permissions and a firewall.
 func newHostWithAccessSettings(t *testing.T) *host {
 	h := newHost(t)
 	create(t, h, h.driver())
@@ -32,8 +32,7 @@ func newHostWithAccessSettings(t *testing.T) *host {
 	return h
 }
 
-// TestRecreatedVMKeepsPoolPermissionsAndFirewall: qm destroy drops them, with or without
-// --purge. The driver is another one at each call, as after a crash.
+// qm destroy drops these settings, with or without --purge. Each call uses a new driver, as after a crash.
 func TestRecreatedVMKeepsPoolPermissionsAndFirewall(t *testing.T) {
 	h := newHostWithAccessSettings(t)
 	if _, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201)}, ignoreEvents); err != nil {
@@ -93,7 +92,7 @@ func TestAccessSettingsThatCannotBeRestoredAreReported(t *testing.T) {
 	}
 }
 
-// TestDeletedGuestLeavesNothingBehind that the next guest of its VMID would get.
+// The next guest with that VMID must not inherit the access settings.
 func TestDeletedGuestLeavesNothingBehind(t *testing.T) {
 	h := newHostWithAccessSettings(t)
 	if _, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Purge: true}, ignoreEvents); err != nil {
@@ -105,7 +104,7 @@ func TestDeletedGuestLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-// TestOpenConsoleDoesNotMakeVMBusy: it lasts as long as somebody looks at the screen.
+// A console's task lasts as long as the console is open.
 func TestOpenConsoleDoesNotMakeVMBusy(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()

@@ -131,7 +131,7 @@ func TestUnwrittenMarkIsDetected(t *testing.T) {
 	if err := adopt(t, h.driver()); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("adopt: got %v, want ErrUnavailable", err)
 	}
-	// And one that was, though qm did not live to say so, is.
+	// A mark that was written counts, even if qm was killed before it reported success.
 	if err := os.Remove(h.path("usr/sbin/qm")); err != nil {
 		t.Fatal(err)
 	}
@@ -195,7 +195,7 @@ func TestMoveIsVerifiedInBothConfigs(t *testing.T) {
 		}
 	}
 
-	// Whoever works on either of the two is waited for.
+	// The move waits for programs that work on either VM.
 	h := newHost(t)
 	d := h.driver()
 	placeholder(h, d)

@@ -24,7 +24,7 @@ func wantRefusedFor(t *testing.T, err error, words ...string) {
 	}
 }
 
-// TestReplicatedVMIsRefusedWhileStillRunning: Proxmox would refuse it when it is stopped.
+// Proxmox itself would refuse the VM only after it was stopped.
 func TestReplicatedVMIsRefusedWhileStillRunning(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
@@ -55,8 +55,7 @@ func TestReplicatedVMIsRefusedWhileStillRunning(t *testing.T) {
 	wantRefusedFor(t, err, "pvesr delete 201-0")
 }
 
-// TestUnmovableDiskIsRefusedWhileVMRuns: its data would have to stay in a VM
-// that is destroyed.
+// The disk's data would otherwise stay in a VM that is destroyed.
 func TestUnmovableDiskIsRefusedWhileVMRuns(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
@@ -67,7 +66,7 @@ func TestUnmovableDiskIsRefusedWhileVMRuns(t *testing.T) {
 	wantRefusedFor(t, d.CheckDestroy(t.Context(), req), "storage san", "qm disk move 201 scsi5")
 }
 
-// TestRollbackNeedsOnlyItsOwnStorages: storage.cfg names what only other hosts have.
+// storage.cfg also lists storages that only other hosts have.
 func TestRollbackNeedsOnlyItsOwnStorages(t *testing.T) {
 	h := newHost(t)
 	h.wrapProgram("pvesm", `if [ "$2" = local-lvm ]; then echo "no such volume group 'pve'" >&2; exit 255; fi`)
@@ -96,7 +95,7 @@ func TestRollbackNeedsOnlyItsOwnStorages(t *testing.T) {
 	}
 }
 
-// TestThickLVMHasNoTemplates: qm template calls itself done there, and no clone can be made.
+// On thick LVM, qm template reports success, but the template cannot be cloned.
 func TestThickLVMHasNoTemplates(t *testing.T) {
 	h := newHost(t, func(cfg *node.Config) {
 		cfg.Storages = append(cfg.Storages, node.StorageConfig{Name: "thick", Type: "lvm", VG: "data", Content: []string{"images"}, TotalBytes: freeBytes})

@@ -20,8 +20,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// templated is a host with the tests' template, a VM of somebody else's that stands
-// on it, and a volume of VMID 201 that nobody named before.
+// templateHost is a host with the test template, a foreign VM that is based on it, and an old unreferenced volume of VMID 201.
 type templated struct {
 	*host
 	d   *proxmox.Driver
@@ -55,7 +54,7 @@ func (w *templated) rollBack(change ...func(*driverv1.DestroyRequest)) error {
 	return err
 }
 
-// killAt has the next program be killed when it comes to a point of its work.
+// killAt kills the next program when it reaches the given point.
 func (h *host) killAt(point string) {
 	h.t.Helper()
 	if err := h.pve.Update(func(c *node.Config) { c.Faults.Die = point }); err != nil {
@@ -63,7 +62,7 @@ func (h *host) killAt(point string) {
 	}
 }
 
-// images are the files of all VMs' volumes on storage local.
+// images returns the files of all VMs' volumes on storage local.
 func (h *host) images() []string {
 	var all []string
 	_ = filepath.Walk(h.path("var/lib/vz/images"), func(path string, info os.FileInfo, err error) error {
@@ -103,7 +102,7 @@ func TestKilledCloneIsRolledBackByNameAndRetried(t *testing.T) {
 					t.Error("what refused it changed it")
 				}
 				if point != "clone reserved" {
-					// Without the intent's word it is somebody's clone of a VM of ours.
+					// Without the intent as proof, the VM may be a user's clone of one of our VMs.
 					deadline := durationpb.New(300 * time.Millisecond)
 					err := w.rollBack(func(r *driverv1.DestroyRequest) {
 						r.ClonedFrom = nil
@@ -144,8 +143,7 @@ func TestKilledCloneIsRolledBackByNameAndRetried(t *testing.T) {
 	}
 }
 
-// TestCreateContinuesWithCompleteClone although its qm clone was killed: what is
-// seen counts.
+// qm clone was killed, but the observed state decides.
 func TestCreateContinuesWithCompleteClone(t *testing.T) {
 	w := newTemplated(t)
 	w.killAt("clone done")
@@ -163,8 +161,7 @@ func TestCreateContinuesWithCompleteClone(t *testing.T) {
 	}
 }
 
-// TestCloneConfigurationFailureIsNotRefusal: that would say that nothing was
-// changed.
+// ErrRefused would claim that nothing was changed.
 func TestCloneConfigurationFailureIsNotRefusal(t *testing.T) {
 	w := newTemplated(t)
 	w.wrapProgram("qm", `if [ "$1" = set ]; then echo "unable to create image: No space left on device" >&2; exit 2; fi`)
@@ -180,8 +177,7 @@ func TestCloneConfigurationFailureIsNotRefusal(t *testing.T) {
 	}
 }
 
-// TestCloneRollbackLeavesWhatMayNotBeOurs: only what qm clone leaves, and nothing
-// that ran, or that others name.
+// A rollback removes only what qm clone leaves. It spares a VM that has run, and volumes that other VMs reference.
 func TestCloneRollbackLeavesWhatMayNotBeOurs(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -227,7 +223,7 @@ func TestCloneRollbackLeavesWhatMayNotBeOurs(t *testing.T) {
 	}
 }
 
-// TestRollbackNeverFreesBaseVolume, not even one of the VMID itself.
+// That includes a base volume of the VMID itself.
 func TestRollbackNeverFreesBaseVolume(t *testing.T) {
 	w := newTemplated(t)
 	base := w.path("var/lib/vz/images/201/base-201-disk-7.raw")
@@ -249,8 +245,7 @@ func TestRollbackNeverFreesBaseVolume(t *testing.T) {
 	}
 }
 
-// TestKilledTemplateIsFinishedOrRolledBack at each point at which making one
-// leaves something.
+// The creation of the template is killed at each point at which it leaves something.
 func TestKilledTemplateIsFinishedOrRolledBack(t *testing.T) {
 	for point, finishes := range map[string]bool{
 		"create disks": false, "before template": true, "template marked": true, "template renamed": false,
@@ -306,8 +301,7 @@ func TestKilledTemplateIsFinishedOrRolledBack(t *testing.T) {
 	}
 }
 
-// TestTemplateStaysWhileItsDiskIsReferenced, of anybody, in any part of it,
-// on any node.
+// A reference counts in any VM, in any section of its configuration, and on any node.
 func TestTemplateStaysWhileItsDiskIsReferenced(t *testing.T) {
 	const base, clone = "local:9000/base-9000-disk-0.raw", "local:9000/base-9000-disk-0.raw/400/vm-400-disk-0.qcow2"
 	here := "etc/pve/nodes/pve1/"
@@ -331,7 +325,7 @@ func TestTemplateStaysWhileItsDiskIsReferenced(t *testing.T) {
 				t.Fatal(err)
 			}
 			h.write(c.file, c.text)
-			h.runProgram("pvesm", "status") // whatever runs brings .vmlist up to date
+			h.runProgram("pvesm", "status") // any program updates .vmlist
 			before := h.read(h.configPath(9000))
 			files := h.images()
 			remove := func() error {
@@ -343,7 +337,7 @@ func TestTemplateStaysWhileItsDiskIsReferenced(t *testing.T) {
 				t.Errorf("remove: got %v of kind %q, want kind %q", err, errdefs.KindOf(err), errdefs.ErrRefused)
 			}
 
-			// One that cannot be read is not one that names nothing.
+			// An unreadable configuration may reference the disk too.
 			if err := os.Remove(h.path(c.file)); err != nil {
 				t.Fatal(err)
 			}
@@ -369,7 +363,7 @@ func TestTemplateStaysWhileItsDiskIsReferenced(t *testing.T) {
 	}
 }
 
-// TestCloneChecksPreconditionsBeforeAnyChange, all of it at once.
+// All faults are reported at once.
 func TestCloneChecksPreconditionsBeforeAnyChange(t *testing.T) {
 	w := newTemplated(t)
 	req := drivertest.CloneRequest(w.world(nil, "local"), 201, true)
@@ -384,7 +378,7 @@ func TestCloneChecksPreconditionsBeforeAnyChange(t *testing.T) {
 	}
 }
 
-// TestLinkedCloneCostsAlmostNothing in the storage's own measure.
+// The test uses the space that the storage itself reports.
 func TestLinkedCloneCostsAlmostNothing(t *testing.T) {
 	w := newTemplated(t)
 	free := func() int64 {

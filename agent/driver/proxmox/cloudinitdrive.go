@@ -29,7 +29,7 @@ func (d *Driver) SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitReq
 	})
 }
 
-// edit returns the call for one change of a configuration, or nil if that has it.
+// configEdit returns the call for one change of a configuration, or nil if the change is already made.
 type edit func(vmid int32, c *parse.Config) *args.Call
 
 // applyEdit makes a change, and checks that the configuration has it.

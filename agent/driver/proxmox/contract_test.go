@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/node"
 )
 
-// TestContract is the driver's contract in process.
+// TestContract tests the driver contract in process.
 func TestContract(t *testing.T) {
 	t.Parallel()
 	drivertest.Run(t, func(t *testing.T) drivertest.World {
@@ -20,7 +20,7 @@ func TestContract(t *testing.T) {
 	})
 }
 
-// TestContractByForkServer is the driver's contract with programs whose modules are loaded.
+// TestContractByForkServer tests the contract with programs that the fork server starts.
 func TestContractByForkServer(t *testing.T) {
 	t.Parallel()
 	perl := inPerl(t)
@@ -30,8 +30,7 @@ func TestContractByForkServer(t *testing.T) {
 	})
 }
 
-// TestContractOfVolumes is what of it has to do with volumes, on other kinds of
-// storage and on Proxmox VE 8.
+// TestContractOfVolumes tests the rules for volumes on other storage types, and on Proxmox VE 8.
 func TestContractOfVolumes(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, storage, version string }{
@@ -48,7 +47,7 @@ func TestContractOfVolumes(t *testing.T) {
 	}
 }
 
-// TestContractAsPlugin is the contract through a plugin process.
+// TestContractAsPlugin tests the contract through a plugin process.
 func TestContractAsPlugin(t *testing.T) {
 	t.Parallel()
 	drivertest.Run(t, func(t *testing.T) drivertest.World {

@@ -29,8 +29,8 @@ func templateDisk(vmid int32, c *parse.Config) *homelabv1.TemplateDisk {
 	disks := slices.DeleteFunc(c.Main.Drives(), func(d parse.Drive) bool { return !d.Disk() || d.Slot == "efidisk0" || d.Slot == "tpmstate0" })
 	boot := bootDisk(c, disks)
 
-	// Proxmox draws the uuid and the vmgenid for each new VM, and notes the time in meta. The volume's name is left out:
-	// a rebuilt template has the same one, and a moved disk has another.
+	// Proxmox generates the uuid and the vmgenid for each new VM, and records the time in meta. The volume's name is omitted:
+	// a rebuilt template has the same name, and a moved disk has another.
 	sum := sha256.Sum256(fmt.Appendln(nil, c.UUID(), c.Main.Keys["vmgenid"], c.Main.Keys["meta"], boot.Slot, boot.SizeBytes))
 	t := &homelabv1.TemplateDisk{Vmid: vmid, Build: hex.EncodeToString(sum[:8]), Slot: boot.Slot, SizeBytes: boot.SizeBytes}
 	for _, d := range disks {

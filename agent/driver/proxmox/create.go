@@ -154,7 +154,7 @@ func missingParts(c *parse.Config, req *driverv1.CreateRequest) string {
 	return strings.Join(missing, ", ")
 }
 
-// growDisk enlarges a disk to at least the wanted size. A failed resize still exits with 0, so grow
+// growDisk enlarges a disk to at least the wanted size. A failed resize still exits with 0, so growDisk
 // reads the size again.
 func (s *session) growDisk(ctx context.Context, want *homelabv1.Disk) error {
 	out, err := s.attempt(ctx, func() (*args.Call, error) {

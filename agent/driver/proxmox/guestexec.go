@@ -21,7 +21,7 @@ const (
 	execWait = 20 * time.Second
 	// execGrace is how long qm may take to exit after its timeout.
 	execGrace = 15 * time.Second
-	// pollFirst and pollMost are the first and the longest interval between status polls after
+	// minExecPoll and maxExecPoll are the first and the longest interval between status polls after
 	// execWait. Each poll costs almost a second of CPU time.
 	pollFirst = time.Second
 	pollMost  = 8 * time.Second

@@ -92,7 +92,7 @@ if [ "$2" = exec-status ]; then printf '{"exited":1,"exitcode":0,"out-data":"\35
 	}
 }
 
-// TestOutputThatIsNotUTF8ComesThrough as a plugin, whose answers are messages.
+// The driver runs as a plugin, so that its answers are protobuf messages.
 func TestOutputThatIsNotUTF8ComesThrough(t *testing.T) {
 	h := newHost(t)
 	startVM(t, h)

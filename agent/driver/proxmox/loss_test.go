@@ -87,7 +87,7 @@ func TestDetachedDisksMoveToFreeSlotsOfThePlaceholder(t *testing.T) {
 	for range 2 { // both are unused0 in the guest's VM
 		h.qm("set", "201", "--scsi7", "local:1")
 		h.qm("set", "201", "--delete", "scsi7")
-		for range 2 { // again, it is there already
+		for range 2 { // the second call finds the disk already moved
 			if _, err := d.MoveDisk(t.Context(), move, ignoreEvents); err != nil {
 				t.Fatal(err)
 			}

@@ -13,9 +13,9 @@ import (
 
 // No file shows the metadata of a thin pool, or the volumes that have no device. So lvs runs beside the observations.
 const (
-	// lvmLasts is how long its answer is used on an idle host, and lvmLastsBusy after LVM or Proxmox changed something.
+	// lvmMaxAge is how long the output of lvs is used on an idle host, and lvmMaxAgeBusy after LVM or Proxmox changed something.
 	lvmLasts, lvmLastsBusy = time.Minute, 10 * time.Second
-	// lvmWait is how long after its start observations wait for it.
+	// lvmWait is how long observations wait for lvs, from its start.
 	lvmWait = time.Second
 )
 
@@ -34,8 +34,8 @@ type recentLVM struct {
 	running chan struct{} // closed when lvs has ended; nil if none runs
 }
 
-// observeStorages adds the missing drives, the thin pools and the leftovers. Bad news from before a change is read again at once, because a
-// person may have just removed the cause.
+// observeStorages adds the missing drives, the thin pools and the leftovers. A problem that was seen before a change is checked
+// again at once, because a user may have just removed the cause.
 func (d *Driver) observeStorages(s *driverv1.ObserveResponse, node string, configs map[int32]*parse.Config, guests []parse.ClusterGuest) {
 	storages, err := d.host.Storages(node)
 	if err != nil {

@@ -41,7 +41,7 @@ func TestRunningVMMigratesWithItsDisks(t *testing.T) {
 	if got := vm.GetPending(); len(got) > 0 {
 		t.Fatalf("pending = %v, want none", got)
 	}
-	for range 2 { // again, it is there already
+	for range 2 { // the second call finds the VM already migrated
 		vm, err := d.Migrate(t.Context(), req, ignoreEvents)
 		if err != nil {
 			t.Fatalf("Migrate: %v", err)

@@ -17,8 +17,8 @@ import (
 // finishMoves finishes the interrupted moves of a call's VMs, before the call does its own work. vmids is one VM, or
 // the source and the target of a move.
 //
-// The call was planned with the disk in the VM that keeps disks. So a disk on its way to the guest goes back there,
-// unless the call moves disks the same way.
+// The call was planned with the disk in the placeholder VM. So a disk that was moving to the guest returns to the placeholder,
+// unless the call moves disks in the same direction.
 func (d *Driver) finishMoves(ctx context.Context, vmids []int32, report driver.Report) error {
 	open, err := d.openMoves(vmids...)
 	if err != nil {

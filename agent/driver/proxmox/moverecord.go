@@ -23,8 +23,8 @@ import (
 // qm disk move renames the volume, then writes the source's configuration, and then the target's. If it is killed in
 // between, no configuration names the disk. So each move is recorded first.
 //
-// Until such a move is finished, observations show the disk in the VM that only keeps disks, whatever the direction.
-// The guest is then not started without it, and that VM does not count as empty.
+// Until such a move is finished, observations show the disk in the placeholder VM, whatever the direction.
+// The guest is then not started without the disk, and the placeholder does not count as empty.
 
 // moveRecord describes a move of a disk that was not seen to end.
 type moveRecord struct {
@@ -59,7 +59,7 @@ func (v recordedVM) identity() *homelabv1.Identity {
 	return &homelabv1.Identity{Fleet: v.Fleet, Guest: v.Guest, Vmid: v.VMID, Uuid: v.UUID, Mark: v.Mark}
 }
 
-// isPlaceholder reports whether the VM is a placeholder, or keeps an old system disk.
+// isPlaceholder reports whether the VM is a placeholder for data disks, or retains an old system disk.
 func (v recordedVM) isPlaceholder() bool {
 	_, kept := mark.KeptOf(v.Guest)
 	return kept || strings.HasPrefix(v.Guest, placeholderPrefix)
@@ -89,7 +89,7 @@ func (d *Driver) writeMove(r moveRecord) error {
 }
 
 // openMoves returns the recorded moves that involve one of the VMs, or all if none is given. A record that cannot be
-// parsed proves nothing, and is left out.
+// parsed proves nothing, and is skipped.
 func (d *Driver) openMoves(vmids ...int32) ([]moveRecord, error) {
 	paths, err := filepath.Glob(filepath.Join(d.state, "moves", "*.json"))
 	var all []moveRecord
@@ -215,7 +215,7 @@ func configAsObserved(shown []shownSlot, vmid int32, c *parse.Config) *parse.Con
 	return c
 }
 
-// An observation waits goneWait for pvesm's answer whether a volume exists, and uses that answer for goneLasts.
+// An observation waits volumeCheckTimeout for pvesm's answer whether a volume exists, and uses that answer for volumeCheckMaxAge.
 const (
 	goneWait  = 3 * time.Second
 	goneLasts = 30 * time.Second

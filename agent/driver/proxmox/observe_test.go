@@ -27,7 +27,7 @@ func observe(t testing.TB, d *proxmox.Driver) *driverv1.ObserveResponse {
 	return seen
 }
 
-// observeOnlyVM gives the one VM of an observation.
+// observeOnlyVM returns the only VM of an observation.
 func observeOnlyVM(t *testing.T, d *proxmox.Driver) *homelabv1.VirtualMachine {
 	t.Helper()
 	seen := observe(t, d)
@@ -40,7 +40,7 @@ func observeOnlyVM(t *testing.T, d *proxmox.Driver) *homelabv1.VirtualMachine {
 	return seen.GetVms()[0]
 }
 
-// createGuests makes n VMs with the guest agent configured; running of them run.
+// createGuests creates n VMs with the guest agent configured, and starts as many as running says.
 func (h *host) createGuests(n, running int) {
 	for i := range n {
 		id := fmt.Sprint(201 + i)
@@ -79,8 +79,7 @@ func TestObserveOfTwentyGuestsStartsNoProcess(t *testing.T) {
 	}
 }
 
-// childrenOf lists the processes that this one ever started and still are: a
-// zombie too would tell.
+// childrenOf lists the children of this process, including zombies.
 func childrenOf(t *testing.T) []string {
 	t.Helper()
 	var all []string
@@ -155,7 +154,7 @@ func TestPowerComesFromProcessAndQEMU(t *testing.T) {
 	}
 	expect.Contains(t, vm.GetPowerReason(), "no response in 300 ms")
 
-	// Killed: the pid file stays behind and means nothing.
+	// A killed process leaves a stale pid file.
 	pid, err := strconv.Atoi(strings.TrimSpace(h.read("run/qemu-server/201.pid")))
 	if err != nil {
 		t.Fatal(err)
@@ -169,7 +168,7 @@ func TestPowerComesFromProcessAndQEMU(t *testing.T) {
 		return observeOnlyVM(t, d).GetPower() == homelabv1.Power_POWER_STOPPED
 	})
 
-	// And when the number is given to another process, neither.
+	// The pid file is also stale when another process reuses the PID.
 	h.write("run/qemu-server/201.pid", strconv.Itoa(os.Getpid()))
 	if vm := observeOnlyVM(t, h.driver()); vm.GetPower() != homelabv1.Power_POWER_STOPPED {
 		t.Errorf("a pid that is somebody else's: %v", vm.GetPower())
@@ -335,10 +334,10 @@ func TestLeftoversAreUnreferencedVolumes(t *testing.T) {
 	h.alloc("local", 500)
 	h.alloc("local-zfs", 501)
 	h.alloc("local-lvm", 502)
-	h.alloc("local", 201) // one too many of a VM that is there
+	h.alloc("local", 201) // an extra volume of an existing VM
 	h.write("var/lib/vz/images/503/notes.txt", "no volume")
 	h.write("var/lib/vz/images/504/vm-504-disk-0.raw", "")
-	h.write(h.configPath(504), "lock: create\n") // told as a half-built VM
+	h.write(h.configPath(504), "lock: create\n") // reported as a half-built VM
 	got := observe(t, h.driver()).GetLeftoverVmids()
 	if want := []int32{201, 500, 501, 502}; !slices.Equal(got, want) {
 		t.Errorf("leftover VMIDs = %v, want %v", got, want)

@@ -103,8 +103,7 @@ func TestOrphansExcludeReferencedVolumes(t *testing.T) {
 	expect.Contains(t, known.GetReason(), "quorum")
 }
 
-// TestVolumesExcludeSnapshotFilesAndBackups: the files of a disk's snapshots, which it stands on,
-// and backups of the VM.
+// Neither the snapshot files that back a disk nor the VM's backups are volumes.
 func TestVolumesExcludeSnapshotFilesAndBackups(t *testing.T) {
 	h := newHost(t)
 	h.write("var/lib/vz/images/301/vm-301-disk-0.qcow2", "x")
@@ -232,7 +231,7 @@ func TestRollbackLeavesVolumeReferencedByAnotherName(t *testing.T) {
 	}
 }
 
-// TestConfigIsUnavailableWithoutPmxcfs: without it nothing is there, and nothing may be said.
+// Without pmxcfs, /etc/pve is empty, which does not prove that a VM is missing.
 func TestConfigIsUnavailableWithoutPmxcfs(t *testing.T) {
 	h := newHost(t)
 	create(t, h, h.driver())

@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// CreateHolder implements driver.Optional.
+// CreateHolder implements driver.Optional. It creates a placeholder VM.
 func (d *Driver) CreateHolder(ctx context.Context, req *driverv1.CreateHolderRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	call, err := args.CreateHolder(req)
 	if err != nil {

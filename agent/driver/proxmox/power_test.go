@@ -9,7 +9,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// TestQEMUThatDidNotRespondIsAskedAgain: it has one client at a time, and pvestatd may be that.
+// QEMU serves one client at a time, which may be pvestatd.
 func TestUnreachableQEMUIsAskedAgainSoon(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()

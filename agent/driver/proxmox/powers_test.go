@@ -31,7 +31,7 @@ func (h *host) writeBesideRoot(name, text string) {
 	}
 }
 
-// startVM is a running VM of ours.
+// startVM creates and starts one of our VMs.
 func startVM(t *testing.T, h *host) *proxmox.Driver {
 	t.Helper()
 	d := h.driver()
@@ -51,7 +51,7 @@ func (h *host) pid() int {
 	return pid
 }
 
-// hasRun tells whether a program was run whose line begins so.
+// hasRun reports whether a program has run whose command line begins with line.
 func (h *host) hasRun(line string) bool {
 	return slices.ContainsFunc(h.calls(), func(c string) bool { return strings.HasPrefix(c, line) })
 }
@@ -81,7 +81,7 @@ func TestResetReportsUnreachableQEMU(t *testing.T) {
 	h := newHost(t)
 	d := startVM(t, h)
 	h.writeBesideRoot("mute-qmp-201", "yes")
-	// What the real one says after five seconds.
+	// The real qm prints this after five seconds.
 	h.wrapProgram("qm", `if [ "$1" = reset ]; then echo "VM 201 qmp command 'system_reset' failed - unable to connect to VM 201 qmp socket - timeout after 51 retries" >&2; exit 255; fi`)
 	_, err := d.Reset(t.Context(), &driverv1.ResetRequest{Identity: drivertest.Identity(201)}, ignoreEvents)
 	expect.ErrorOf(t, "Reset", err, errdefs.ErrUnavailable, "unable to connect to VM 201 qmp socket")
@@ -124,12 +124,11 @@ func TestResumeFailsIfVMPausesAgain(t *testing.T) {
 	}
 }
 
-// TestStartSucceedsWhileQEMUIsBusy and lets the last question wait for too long, as
-// on a host under load.
+// QEMU answers the last query too late, as on an overloaded host.
 func TestStartSucceedsWhileQEMUIsBusy(t *testing.T) {
 	h := newHost(t)
 	d := startVM(t, h)
-	h.writeBesideRoot("busy-201", "1") // that it runs is answered, the look at the whole of it is not
+	h.writeBesideRoot("busy-201", "1") // QEMU reports that the VM runs, but does not answer the full probe
 	vm, err := d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201)}, ignoreEvents)
 	if err != nil {
 		t.Fatalf("start: %v", err)
@@ -173,7 +172,7 @@ func TestGuestThatIgnoresShutdownKeepsRunning(t *testing.T) {
 	}
 }
 
-// TestForcedStopOverrulesRunningShutdown: it holds the VM's lock until its timeout.
+// A shutdown holds the VM's lock until its timeout.
 func TestForcedStopOverrulesRunningShutdown(t *testing.T) {
 	h := newHost(t)
 	d := startVM(t, h)
@@ -192,7 +191,7 @@ func TestForcedStopOverrulesRunningShutdown(t *testing.T) {
 		t.Errorf("the one that was left: %v", err)
 	}
 
-	// Not forced it is waited for.
+	// Without force, the call waits for the shutdown.
 	_, err := d.Stop(t.Context(), &driverv1.StopRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(300 * time.Millisecond)}, ignoreEvents)
 	expect.ErrorOf(t, "another one that asks", err, errdefs.ErrBusy, "qm shutdown 201")
 
@@ -249,7 +248,7 @@ func TestHungKVMIsStoppedByForce(t *testing.T) {
 		t.Errorf("while it hangs: %v", vm)
 	}
 
-	// The real one comes to this after seventy seconds.
+	// The real qm does this after seventy seconds.
 	h.wrapProgram("qm", `if [ "$1" = stop ]; then echo "VM still running - terminating now with SIGKILL"; kill -9 $(cat $HOST/root/run/qemu-server/$2.pid); exit 0; fi`)
 	vm, err := d.Stop(t.Context(), &driverv1.StopRequest{Identity: drivertest.Identity(201), Force: true}, ignoreEvents)
 	if err != nil {
@@ -293,7 +292,7 @@ func TestDestroyInterruptedAtLastStepIsFinished(t *testing.T) {
 	}
 }
 
-// TestVMWithoutPidFileMayBeRunning: Proxmox takes it for stopped.
+// Proxmox treats such a VM as stopped.
 func TestVMWithoutPidFileMayBeRunning(t *testing.T) {
 	h := newHost(t)
 	d := startVM(t, h)
@@ -304,7 +303,7 @@ func TestVMWithoutPidFileMayBeRunning(t *testing.T) {
 	if err := os.Remove(h.path("run/qemu-server/201.pid")); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { h.write("run/qemu-server/201.pid", pid) }) // by it the process is ended
+	t.Cleanup(func() { h.write("run/qemu-server/201.pid", pid) }) // the cleanup needs the file to kill the process
 	before := h.read(h.configPath(201))
 	wantRefused(t, destroy(t, d), "pid file is gone", strings.TrimSpace(pid))
 	_, err := d.MoveDisk(t.Context(), &driverv1.MoveDiskRequest{From: drivertest.Identity(201), To: drivertest.Holder(), Slot: "scsi1"}, ignoreEvents)

@@ -113,6 +113,6 @@ func New(c Config) *Driver {
 	}
 }
 
-// End starts the driver's shutdown. No new programs start, and waiting calls return, except those
-// whose program is already running. End is idempotent.
+// BeginShutdown starts the driver's shutdown. No new programs start, and waiting calls return, except those
+// whose program is already running. It is idempotent.
 func (d *Driver) End() { d.programs.End() }

@@ -22,8 +22,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// wrapProgram puts a shell script before a program: REAL is the program itself. It stands
-// in for failures that the simulated one has no setting for.
+// wrapProgram wraps a program in a shell script, in which REAL is the program itself. It injects failures for which the
+// simulator has no setting.
 func (h *host) wrapProgram(program, script string) {
 	h.t.Helper()
 	path := h.path("usr/sbin", program)
@@ -269,7 +269,7 @@ func TestDestroyRefusesVMThatChangedSinceCheck(t *testing.T) {
 		t.Error("it was destroyed")
 	}
 
-	// Somebody changes it between the look and the claim: it is looked at again.
+	// Somebody changes the VM between the check and the claim, so it is checked again.
 	if err := os.Remove(h.path("usr/sbin/qm")); err != nil {
 		t.Fatal(err)
 	}
@@ -390,8 +390,7 @@ func TestOVMFGetsItsEFIDisk(t *testing.T) {
 	}
 }
 
-// TestStartAndUpdateRefuseAVMThatBecameProtected: the planner refuses such a VM, and it
-// may have become one since.
+// The planner refuses a protected VM, but the protection may have been enabled after the plan.
 func TestStartAndUpdateRefuseAVMThatBecameProtected(t *testing.T) {
 	for name, tc := range map[string]struct {
 		protect func(*host)

@@ -52,7 +52,7 @@ type vmRequest interface {
 	GetDeadline() *durationpb.Duration
 }
 
-// changeAndReadVM runs a mutating call like change, and returns the VM as the call has left it.
+// changeAndReadVM runs a mutating call like changeVM, and returns the VM as the call has left it.
 func (d *Driver) changeAndReadVM(ctx context.Context, phase string, req vmRequest, report driver.Report,
 	call func(context.Context, *session) error,
 ) (*homelabv1.VirtualMachine, error) {
@@ -282,7 +282,7 @@ func (s *session) ownConfig() (*parse.Config, error) {
 	return c, checkOurs(s.id, c)
 }
 
-// readChangeableConfig is like mine, but also refuses an HA-managed VM, a protected VM and a template.
+// readChangeableConfig is like ownConfig, but also refuses an HA-managed VM, a protected VM and a template.
 func (s *session) readChangeableConfig() (*parse.Config, error) {
 	c, err := s.ownConfig()
 	if err != nil {

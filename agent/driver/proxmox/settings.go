@@ -59,7 +59,7 @@ func (s *session) applySettings(ctx context.Context, req *driverv1.UpdateRequest
 		return err
 	}
 	why := out.Reason()
-	// A key that already waits for the next start takes a further change along. A revert would discard both.
+	// A further change to a key that is already pending stays pending with it. A revert would discard both.
 	stuck := slices.DeleteFunc(pendingSettings(c), func(key string) bool { return !slices.Contains(keys, key) || slices.Contains(waited, key) })
 	if req.GetAtOnce() && len(stuck) > 0 {
 		if _, err := s.d.programs.Run(ctx, args.Revert(vmid, stuck, c.Digest), nil, s.report); err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// TestUpdateChangesOnlyNamedSetting: what somebody set in Proxmox beside it too.
+// Other settings that a user has made in Proxmox stay unchanged.
 func TestUpdateChangesOnlyNamedSetting(t *testing.T) {
 	h := newHost(t)
 	d := h.driver()
@@ -65,7 +65,7 @@ func TestUpdateChangesOnlyNamedSetting(t *testing.T) {
 		t.Errorf("again: configuration of VM 201 = %q, want %q", got, before)
 	}
 
-	// A disk that goes is detached and kept.
+	// A removed disk is detached, and not freed.
 	hw.DataDisks = hw.DataDisks[:len(hw.DataDisks)-1]
 	vm, err = update("scsi9")
 	if err != nil {

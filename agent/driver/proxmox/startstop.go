@@ -122,7 +122,7 @@ func (s *session) confirmStillRunning(ctx context.Context, now qemu.State) qemu.
 }
 
 // waitForPower polls the VM until it has the wanted power state. failed is the error of the preceding
-// program; if it is set, settled gives up sooner.
+// program; if it is set, the timeout is shorter.
 func (s *session) waitForPower(ctx context.Context, want homelabv1.Power, failed error) (qemu.State, error) {
 	limit := powerTimeout
 	if failed != nil {

@@ -136,7 +136,7 @@ func qmSurvivesKilledPluginAndIsFoundAgain(t *testing.T, h *host) {
 		t.Fatalf("qm died with the plugin: %v", err)
 	}
 
-	// It has not registered with Proxmox yet: only the record tells.
+	// qm has not registered a Proxmox task yet, so only its record reveals it.
 	seen, err := p.Observe(t.Context(), false)
 	if err != nil {
 		t.Fatalf("Observe: %v", err)
@@ -201,7 +201,7 @@ func TestProxmoxTaskIsAwaitedOnlyWhileWorkerLives(t *testing.T) {
 		t.Errorf("tasks = %v, want 1", vm.GetTasks())
 	}
 
-	// The identity is not even looked at before the task has ended.
+	// The identity is not checked before the task has ended.
 	_, err = d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(500 * time.Millisecond)}, ignoreEvents)
 	expect.ErrorOf(t, "with a live worker", err, errdefs.ErrBusy, "vzdump")
 

@@ -44,7 +44,7 @@ func (s *session) growTemplate(ctx context.Context, req *driverv1.CreateTemplate
 	}
 	thin := slices.ContainsFunc(storages, func(st parse.StorageConfig) bool { return st.Name == req.GetStorage() && st.Thin })
 	if c, err := s.readConvertibleConfig(); err != nil || c.Template() || !thin {
-		return nil //nolint:nilerr // convert reports it
+		return nil //nolint:nilerr // convertToTemplate reports it
 	}
 	return s.growDisk(ctx, &homelabv1.Disk{Slot: args.SystemSlot, SizeBytes: req.GetSizeBytes()})
 }

@@ -35,7 +35,7 @@ func (d *Driver) TryStorages(ctx context.Context, req *driverv1.TryStoragesReque
 // is left from an interrupted trial.
 func (s *session) tryStorage(ctx context.Context, st parse.StorageConfig) error {
 	if !st.Renames() {
-		return nil // a plugin of others may have its own rules for names
+		return nil // a third-party plugin may have its own rules for names
 	}
 
 	vmid := s.id.GetVmid()

@@ -104,7 +104,7 @@ func (d *Driver) ownStorages() ([]parse.StorageConfig, error) {
 	return d.host.Storages(m.NodeName)
 }
 
-// storage returns one of them.
+// storage returns the storage with that name, of those that are enabled on this node.
 func (d *Driver) storage(name string) (parse.StorageConfig, error) {
 	storages, err := d.ownStorages()
 	if err != nil {

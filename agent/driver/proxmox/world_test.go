@@ -62,7 +62,7 @@ type host struct {
 
 const freeBytes = 100 << 30
 
-// newHost lays a simulated host out, with one directory storage, ZFS and LVM-thin.
+// newHost creates a simulated host, with one directory storage, ZFS and LVM-thin.
 func newHost(t testing.TB, change ...func(*node.Config)) *host {
 	t.Helper()
 	lab := shortDir(t)
@@ -117,8 +117,7 @@ func inPerl(t testing.TB) func(*node.Config) {
 	return func(cfg *node.Config) { cfg.Perl = true }
 }
 
-// shortDir is a temporary folder with a short path: the tests' names are long, and
-// socket paths are not to be.
+// shortDir returns a temporary folder with a short path, because test names are too long for socket paths.
 func shortDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "hl") //nolint:usetesting // t.TempDir holds the test's whole name
@@ -153,7 +152,7 @@ func (h *host) read(name string) string {
 
 func (h *host) configPath(vmid int32) string { return fmt.Sprintf("etc/pve/qemu-server/%d.conf", vmid) }
 
-// qm is an administrator's hand.
+// qm runs qm as an administrator would.
 func (h *host) qm(args ...string) {
 	h.t.Helper()
 	h.runProgram("qm", args...)
@@ -168,7 +167,7 @@ func (h *host) runProgram(name string, args ...string) {
 	}
 }
 
-// calls are the programs that were run, by the lab's own log.
+// calls returns the programs that were run, from the lab's own log.
 func (h *host) calls() []string {
 	data, err := os.ReadFile(filepath.Join(h.lab, "calls.jsonl"))
 	if errors.Is(err, os.ErrNotExist) {
@@ -208,7 +207,7 @@ func (w testWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// killGuests ends the kvm processes that the test left, by their pid files.
+// killGuests kills the kvm processes that the test left, by their pid files.
 func (h *host) killGuests() {
 	files, _ := filepath.Glob(h.path("run/qemu-server/*.pid"))
 	for _, f := range files {
@@ -259,7 +258,7 @@ func eventually(t testing.TB, what string, ok func() bool) {
 	}
 }
 
-// world is the host as the contract's tests want it.
+// world adapts the host to the contract tests.
 func (h *host) world(d driver.Full, storage string) drivertest.World {
 	t := h.t
 	return drivertest.World{
@@ -277,7 +276,7 @@ func (h *host) world(d driver.Full, storage string) drivertest.World {
 		BreakOff: func(vmid int32) string {
 			volume := h.alloc(storage, vmid)
 			h.write(h.configPath(vmid), "lock: create\n")
-			h.runProgram("pvesm", "status") // whatever runs brings .vmlist up to date
+			h.runProgram("pvesm", "status") // any program updates .vmlist
 			return volume
 		},
 		AddVolume: func(vmid int32) string { return h.alloc(storage, vmid) },
@@ -288,7 +287,7 @@ func (h *host) world(d driver.Full, storage string) drivertest.World {
 		Protect: func(vmid int32) { h.qm("set", fmt.Sprint(vmid), "--protection", "1") },
 		Pause:   func(vmid int32) { h.qm("suspend", fmt.Sprint(vmid)) },
 		Snapshot: func(vmid int32, name string) {
-			// Raw images cannot have real ones.
+			// Raw images cannot have real snapshots.
 			h.write(h.configPath(vmid), h.read(h.configPath(vmid))+"\n["+name+"]\nmemory: 256\nsnaptime: 1795374472\n")
 		},
 		Fill: func() {
@@ -315,7 +314,7 @@ func (h *host) world(d driver.Full, storage string) drivertest.World {
 	}
 }
 
-// alloc makes a volume by hand and gives its id.
+// alloc allocates a volume as a user would, and returns its id.
 func (h *host) alloc(storage string, vmid int32) string {
 	h.t.Helper()
 	var out strings.Builder

@@ -57,7 +57,7 @@ func Parse(t testing.TB, private string) ssh.Signer {
 	return signer
 }
 
-// Keeping wraps run so that it also serves the open shells of Shell.Keep. run gets each of their
+// WithCachedShells wraps run so that it also serves the open shells of Shell.EnableReuse. run gets each of their
 // scripts as a command.
 func Keeping(run func(sshtest.Command) int) func(sshtest.Command) int {
 	return func(c sshtest.Command) int {

@@ -143,7 +143,7 @@ func Describe(vmid int32, description, digest string) Call {
 	return qm(vmid, "set", "--description", description, "--digest", digest)
 }
 
-// Rename is like Describe, but also sets the VM's name.
+// Rename is like SetDescription, but also sets the VM's name.
 func Rename(vmid int32, name, description, digest string) (Call, error) {
 	if !nodeName.MatchString(name) {
 		return Call{}, errdefs.Errorf(errdefs.ErrInvalid, "%q is not a valid VM name", name)

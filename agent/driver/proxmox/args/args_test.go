@@ -222,8 +222,7 @@ func cloneRequest(linked bool) *driverv1.CreateRequest {
 	return r
 }
 
-// TestCloneGetsSameSettingsAsCreate, in two calls: what qm create is told qm clone and
-// qm set are told too, but for what the system disk is made of.
+// Together, qm clone and qm set get all the options of qm create, except the source of the system disk.
 func TestCloneGetsSameSettingsAsCreate(t *testing.T) {
 	for _, linked := range []bool{true, false} {
 		r := cloneRequest(linked)

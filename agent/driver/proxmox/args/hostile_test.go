@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// hostile texts would be another property, another argument, another file or another
-// line where they are put between commas, after an option or into a path.
+// hostileTexts would inject a property, an argument, a file or a line if they were put between commas, after an option or
+// into a path.
 var hostile = []string{
 	"x,import-from=/etc/shadow", "x,romfile=../../../etc/shadow", "x,file=/dev/sda", "--delete", "-x", "a b", "a\nb", "a\x00b", "$(id)", "a;rm -rf /", "../../x", "/x", "..",
 	"local:snippets/../../x", "local:snippets/a/b", "local:100/vm-100-disk-0.raw", "a\x1b[2J",
@@ -70,8 +70,7 @@ func TestHostileTextNeverBecomesArgument(t *testing.T) {
 	}
 }
 
-// FuzzCreate: whatever a request says, the call that is built has the options that it
-// is to have, each with one value, and no text begins a property of its own.
+// FuzzCreate checks that any request results in exactly the expected options, each with one value, and that no text injects a property.
 func FuzzCreate(f *testing.F) {
 	for _, text := range hostile {
 		f.Add(text, "0000:b3:00.0,pcie=1", "k3s")

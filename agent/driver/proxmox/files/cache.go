@@ -102,7 +102,7 @@ func (h *Host) CachedContainer(node string, vmid int32) (parse.Container, error)
 	return h.containers.read(h.PVE("nodes", node, "lxc", fmt.Sprintf("%d.conf", vmid)))
 }
 
-// Sweep evicts the cached files that were not read since the last Sweep.
+// SweepCache evicts the cached files that were not read since its last call.
 func (h *Host) Sweep() {
 	h.configs.sweep()
 	h.containers.sweep()

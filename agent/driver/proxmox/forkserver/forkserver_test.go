@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/agent/driver/proxmox/files"
 )
 
-// A module says what its command finds in its process, and then leaves as much behind as it can.
+// module prints the state that its command finds in its process, and then changes as much of that state as it can.
 const module = `package PVE::CLI::%[1]s;
 use strict; use warnings;
 use Getopt::Long %[2]s;
@@ -73,7 +73,7 @@ sub run_cli_handler {
 1;
 `
 
-// fakeHost is a root folder with Proxmox's programs as they are, above modules of our own.
+// fakeHost returns a root folder with Proxmox's real program wrappers, and fake modules.
 func fakeHost(t *testing.T) string {
 	t.Helper()
 	if _, err := os.Stat("/usr/bin/perl"); err != nil {
@@ -126,7 +126,7 @@ type result struct {
 	stdout, stderr string
 }
 
-// stdFiles are files for a program's standard input, output and error.
+// stdFiles returns files for a program's standard input, output and error.
 func stdFiles(t *testing.T, stdin string) [3]*os.File {
 	t.Helper()
 	dir := t.TempDir()
@@ -362,7 +362,7 @@ func TestLostExitCodeIsReportedAfterCommandEnds(t *testing.T) {
 	}
 }
 
-// TestCommandUnknownToDriverNeverStarts: else the driver would run it a second time.
+// Otherwise the driver would run the command a second time.
 func TestCommandUnknownToDriverNeverStarts(t *testing.T) {
 	root := fakeHost(t)
 	s := newTestServer(t, root, new(bytes.Buffer))

@@ -43,7 +43,7 @@ type Runner struct {
 	swept   sync.Once
 	seq     int64
 
-	ending chan struct{} // closed by End
+	ending chan struct{} // closed by BeginShutdown
 	end    sync.Once
 }
 
@@ -60,8 +60,8 @@ func New(host *files.Host, state string, log *slog.Logger) *Runner {
 // ErrEnding is the cause with which waiting calls are canceled when the agent shuts down.
 var ErrEnding = errors.New("the host agent is shutting down")
 
-// End prevents new programs from starting, and cancels the contexts from WithShutdown. Run still
-// waits for running programs. End is idempotent.
+// BeginShutdown prevents new programs from starting, and cancels the contexts from WithShutdown. Run still
+// waits for running programs. BeginShutdown is idempotent.
 func (r *Runner) End() {
 	r.end.Do(func() {
 		close(r.ending)
@@ -69,7 +69,7 @@ func (r *Runner) End() {
 	})
 }
 
-// WithShutdown returns a child of ctx that End cancels with the cause ErrEnding.
+// WithShutdown returns a child of ctx that BeginShutdown cancels with the cause ErrShuttingDown.
 func (r *Runner) WithShutdown(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
@@ -118,7 +118,7 @@ func (o Output) Reason() string { return parse.Reason(o.Stdout, o.Stderr) }
 // Run runs a program and waits for it to exit. The program has its own session and output files, so
 // it keeps running if ctx ends or if the driver or the agent is killed. A qm that died halfway
 // would leave a half-built VM. If ctx ends first, Run returns ErrUnavailable, and later calls find
-// the running program. If End canceled ctx, Run keeps waiting.
+// the running program. If BeginShutdown canceled ctx, Run keeps waiting.
 //
 // The error kind of a failure is derived from the program's output. An exit code of 0 does not
 // prove success: the caller must check the resulting state.

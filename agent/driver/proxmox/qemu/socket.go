@@ -185,7 +185,7 @@ func queryStatus(ctx context.Context, path string) (status string, err error) {
 
 // queryAgent pings the guest agent, and returns the guest's addresses except those of the loopback
 // interface and link-local ones. It is not an error if the agent answers but reports no addresses.
-// patience limits the wait for the first answer.
+// timeout limits the wait for the first answer.
 func queryAgent(ctx context.Context, path string, patience time.Duration) (addresses []string, err error) {
 	err = withConversation(ctx, path, func(c *conversation) error {
 		began := time.Now()

@@ -38,7 +38,7 @@ func TestEndlessGuestAgentOutputDoesNotExhaustMemory(t *testing.T) {
 	if _, err := queryAgent(t.Context(), filepath.Join(".", "201.qga"), socketTimeout); err == nil {
 		t.Error("an agent that never finishes a line is said to answer")
 	}
-	if n := <-sent; n > maxConversationBytes+(4<<20) { // what sockets hold in between
+	if n := <-sent; n > maxConversationBytes+(4<<20) { // allows for the socket buffers
 		t.Errorf("%d bytes were read", n)
 	}
 }
