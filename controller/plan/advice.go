@@ -15,8 +15,8 @@ import (
 type Adviser struct {
 	st         *assess.State
 	seen       assess.Observed
-	trials     map[string]*homelabv1.Plan // by the line to type
-	trialLimit int                        // see trialGuests
+	trials     map[string]*homelabv1.Plan // by command line
+	trialLimit int                        // see maxTrialGuests
 }
 
 // trialGuests limits the work for one status: the number of plans times the guests of each. Further commands are not advised.
@@ -30,7 +30,7 @@ func NewAdviser(st *assess.State, seen assess.Observed) *Adviser {
 // bestFixes returns the two best fixes that the candidates lead to. g is the guest that the fixes should help, or nil.
 func (a *Adviser) bestFixes(g *assess.Guest, candidates ...remediation.Way) []remediation.Way {
 	var found []remediation.Way
-	var lastObstacle, beforeApply string // the latter is one that an apply removes, although that is refused for g
+	var lastObstacle, beforeApply string // beforeApply is an obstacle that an apply removes, although the apply is refused for g
 	met := map[string]bool{}
 	for _, w := range candidates {
 		met[firstStepKey(w)] = true
@@ -79,7 +79,7 @@ func (a *Adviser) bestFixes(g *assess.Guest, candidates ...remediation.Way) []re
 	return found[:min(len(found), 2)]
 }
 
-// firstStepKey is the same for fixes whose first steps do the same.
+// firstStepKey returns a key that is equal for fixes with the same first step.
 func firstStepKey(w remediation.Way) string { return cmp.Or(w.Line(), w.Purpose) }
 
 // tryFix plans the first step of a fix, and reports whether that helps. If not, it returns the notes that say why.
@@ -116,13 +116,13 @@ func (a *Adviser) tryFix(w remediation.Way, g *assess.Guest) (obstacles []*homel
 		return nil, true
 	}
 
-	if refused && len(about) > 0 { // then nothing else is the cause
+	if refused && len(about) > 0 { // a refusal is the only cause
 		obstacles = slices.DeleteFunc(obstacles, func(n *homelabv1.Note) bool { return n.GetGuest() == "" })
 	}
 	return obstacles, false
 }
 
-// withoutHungBoots returns the steps of a plan, except those of guests that hang and whose boot it only awaits.
+// withoutHungBoots returns the steps of a plan, except those that only wait for the boot of a hung guest.
 func (a *Adviser) withoutHungBoots(p *homelabv1.Plan) []*homelabv1.Step {
 	vain := map[string]bool{}
 	for _, d := range p.GetDecisions() {
@@ -134,7 +134,8 @@ func (a *Adviser) withoutHungBoots(p *homelabv1.Plan) []*homelabv1.Step {
 	return slices.DeleteFunc(slices.Clone(p.GetSteps()), func(s *homelabv1.Step) bool { return vain[s.GetGuest()] })
 }
 
-// isOccupied reports whether Proxmox works on a guest's VM. No fault of it counts meanwhile, so waiting for one is in vain.
+// isBusyInProxmox reports whether Proxmox is working on a guest's VM. Faults of the guest do not count meanwhile, so waiting
+// for a fault is useless.
 func isOccupied(g *assess.Guest) bool {
 	return g != nil && assess.LockOrTask(g.VM, g.VM.GetTasks()).Blocks()
 }
@@ -145,7 +146,7 @@ func isObstacle(kind homelabv1.NoteKind) bool {
 	}, kind)
 }
 
-// affectedGuests returns the guests whose steps and notes say whether a command helps. None stands for the whole plan.
+// affectedGuests returns the guests whose steps and notes show whether a command helps. An empty result means the whole plan.
 func affectedGuests(w remediation.Way, g *assess.Guest) []string {
 	switch {
 	case guestOperations[w.Command] != "", w.Command == remediation.Update:
@@ -156,7 +157,8 @@ func affectedGuests(w remediation.Way, g *assess.Guest) []string {
 	return nil
 }
 
-// planFirstStep returns the plan of a fix's first step. planned is false if that step runs none. The plan is nil if too many were made.
+// planFirstStep returns the plan of a fix's first step. planned is false if that step runs no plan. p is nil once the trial
+// limit is exceeded.
 func (a *Adviser) planFirstStep(w remediation.Way) (p *homelabv1.Plan, planned bool) {
 	want, planned := DesiredFor(a.st.Desired, w)
 	p = a.trials[w.Line()]
@@ -192,7 +194,7 @@ func (a *Adviser) fixesForNote(n *homelabv1.Note, w remediation.Way) []remediati
 	return ways
 }
 
-// obstacleOf returns the line of a note that says best what stands in the way.
+// obstacleOf returns the line of a note that best describes the obstacle.
 func obstacleOf(n *homelabv1.Note) string {
 	if ways := n.GetWaysOut(); len(ways) > 0 {
 		return ways[0].GetBecause()
@@ -211,7 +213,7 @@ func (a *Adviser) unlessRedundant(n *homelabv1.Note, line string) string {
 
 func lastLine(text string) string { return text[strings.LastIndex(text, "\n")+1:] }
 
-// rank orders fixes. The first never destroys a disk that a start can save.
+// rank orders fixes. The first fix never destroys a disk that a start can save.
 type rank int
 
 const (
@@ -238,7 +240,7 @@ func rankOf(w remediation.Way, g *assess.Guest) rank {
 	return byHand
 }
 
-// isDestructive reports whether the commands with which a fix begins give up a disk, a node's data or a cluster.
+// isDestructive reports whether the first commands of a fix discard a disk, a node's data or a cluster.
 func isDestructive(w remediation.Way) bool {
 	destructive := []remediation.Command{remediation.Recreate, remediation.Renew, remediation.Delete, remediation.Remove, remediation.Rejoin, remediation.Restore, remediation.NewCluster}
 	if slices.Contains(destructive, w.Command) || len(w.Flag("--destroy")) > 0 {

@@ -80,7 +80,7 @@ func isPlainApply(want assess.Desired) bool {
 	return want.Operation == nil && !want.HealOnly && !want.NoRestart && !want.Prune && len(want.Destroy) == 0
 }
 
-// isEveryday reports whether advice is that of most stories, which would only make the golden file long.
+// isCommonAdvice reports whether most stories have this advice, which would only lengthen the golden file.
 func isEveryday(advice []string) bool {
 	return len(advice) == 1 && (advice[0] == "to create what is missing: hlctl apply" || strings.HasPrefix(advice[0], "to see ") || strings.HasSuffix(advice[0], "hlctl hosts"))
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// threeServers is a world of three servers that are well.
+// threeServers returns a world with three healthy servers.
 func threeServers(t *testing.T) *plantest.World {
 	t.Helper()
 	w := twoServers()
@@ -52,14 +52,13 @@ func stopVM(w *plantest.World, host string, vmid int32) *plantest.VM {
 	return vm
 }
 
-// What was right when it was planned may be wrong when it is about to run: it is
-// asked again before each step that takes something away.
+// A step that was safe when it was planned may be unsafe when it is about to run, so each disruptive step is checked again.
 func TestDestructiveStepsAreRecheckedBeforeTheyRun(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		before string // the verb of the step that is asked for
+		before string // the verb of the step that is rechecked
 		happen func(*plantest.World)
-		why    string // a part of it; empty: it may go on
+		why    string // a part of the expected reason; empty if the step may run
 	}{
 		{name: "nothing happened", before: "stop", happen: func(*plantest.World) {}, why: ""},
 		{name: "nothing happened", before: "leave", happen: func(*plantest.World) {}, why: ""},
@@ -179,7 +178,7 @@ func TestDestructiveStepsAreRecheckedBeforeTheyRun(t *testing.T) {
 	}
 }
 
-// A migration destroys nothing, so what speaks against a destruction does not speak against it.
+// A migration destroys nothing, so the checks before a destruction do not apply.
 func TestVMWithSnapshotsMigrates(t *testing.T) {
 	w := threeServers(t)
 	w.Spec.Guests["k3s-2"].Host = "pve1"
@@ -273,8 +272,7 @@ func TestMemberRefNamesNodeAndEtcdMember(t *testing.T) {
 	expect.Equal(t, "etcd id of an unknown guest", ref.GetEtcdId(), "")
 }
 
-// A symptom goes on while it is observed, begins again after a gap and with
-// another VM, and what cannot be seen is neither there nor gone.
+// A symptom lasts while it is observed, and starts again after a gap or with a new VM. A symptom that cannot be observed is unknown.
 func TestHistoryTracksWhenASymptomBegan(t *testing.T) {
 	w := threeServers(t)
 	track := func() assess.History {
@@ -311,12 +309,12 @@ func TestHistoryTracksWhenASymptomBegan(t *testing.T) {
 	}
 
 	w.Hosts["pve2"].Off = false
-	w.Now = w.Now.Add(time.Hour) // nobody looked
+	w.Now = w.Now.Add(time.Hour) // without any observation
 	if at := since(track()); !at.Equal(w.Now) {
 		t.Errorf("after a gap it is silent since %s, not since now", at)
 	}
 
-	vm.Lock = "backup" // and may be frozen for it
+	vm.Lock = "backup" // a backup may freeze the guest
 	if at := since(track()); !at.IsZero() {
 		t.Errorf("while it is backed up it is silent since %s", at)
 	}
@@ -451,8 +449,7 @@ func TestFindingsReportDifferentServerFlags(t *testing.T) {
 	expect.Contains(t, f[1].Text, "k3s-2: not set")
 }
 
-// etcd takes one learner at a time, so a server that never got into the cluster is
-// not made again while another one is just joining; then it is.
+// etcd accepts one learner at a time, so the recreation of a server that never joined waits until another server has finished its join.
 func TestServerRecreationWaitsForALearner(t *testing.T) {
 	w := threeServers(t)
 	never := w.Hosts["pve2"].VMs[202]
@@ -493,7 +490,7 @@ func TestServerRecreationWaitsForALearner(t *testing.T) {
 	}
 }
 
-// A restart that is cut off after the drain is finished by one apply.
+// One apply finishes a restart that was interrupted after the drain.
 func TestApplyUncordonsAfterAnInterruptedRestart(t *testing.T) {
 	w := threeServers(t)
 	stopVM(w, "pve3", 203)
@@ -510,7 +507,7 @@ func TestApplyUncordonsAfterAnInterruptedRestart(t *testing.T) {
 	}
 }
 
-// A data disk leaves the Spec and comes back: what was on it is what people want.
+// A user who removes a data disk from the Spec and adds it again expects the old data.
 func TestDetachedDataDiskIsNotReplacedByEmptyDisk(t *testing.T) {
 	w := threeServers(t)
 	disks := w.Spec.Guests["k3s-2"].DataDisks

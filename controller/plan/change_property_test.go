@@ -26,7 +26,7 @@ var moreChanges = []string{
 	`sshKeys: ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIGJhc2U2NGJhc2U2NGJhc2U2NGJhc2U2NGJhc2U2NGJh me"]`, "backup: include", "state: running", "machine: pc", `hookscript: ""`, "k3s: {role: agent}",
 }
 
-// fleetChanges are changes beside the guests.
+// fleetChanges are changes to keys outside the guests section.
 var fleetChanges = []string{
 	"networks: {lan: {subnet: 192.0.2.0/24, gateway: 192.0.2.1, dns: [192.0.2.1], vlan: 5}, dmz: {subnet: 198.51.100.0/24}}",
 	"networks: {lan: {subnet: 192.0.2.0/24, gateway: 192.0.2.1, dns: [192.0.2.1, 192.0.2.2], mtu: 1400}, dmz: {subnet: 198.51.100.0/24, vlan: 7}}",
@@ -34,11 +34,11 @@ var fleetChanges = []string{
 	"protect: [202]", "protect: []",
 }
 
-// written is a fleet with the Spec that people write.
+// editableFleet is a fleet with its Spec as editable YAML.
 type written struct {
 	*people
 	text  map[string]any
-	story []string // what happened, for who reads a failure
+	story []string // the events so far, for the failure message
 }
 
 // drawWritten draws a healthy fleet of two to four guests.
@@ -88,7 +88,7 @@ func (w *written) parse(t *rapid.T) *spec.Spec {
 	return s
 }
 
-// edit changes a key of the Spec; what the Spec refuses is taken back.
+// edit changes a key of the Spec, and reverts the change if the Spec becomes invalid.
 func (w *written) edit() {
 	where := w.text
 	from := fleetChanges
@@ -114,8 +114,8 @@ func (w *written) edit() {
 	maps.Copy(where, before)
 }
 
-// differingSettings are the settings in which a guest is not as the Spec says, in the words of the plan's
-// notes. It shares no rule with the planner.
+// differingSettings returns the settings in which a guest differs from the Spec, named as in the plan's notes. It shares no
+// rule with the planner.
 func (w *written) differingSettings(g *spec.Guest, vm *plantest.VM) []string {
 	var all []string
 	differs := func(word string, has, wanted any) {
@@ -168,7 +168,7 @@ func (w *written) differingSettings(g *spec.Guest, vm *plantest.VM) []string {
 	differs("user", vm.Inside["user"], g.User)
 	differs("SSH key", vm.Inside["sshKeys"], strings.Join(g.SSHKeys, "\n"))
 	network := vm.Network
-	if vm.Power == homelabv1.Power_POWER_STOPPED { // it gets them when it starts
+	if vm.Power == homelabv1.Power_POWER_STOPPED { // the VM gets these settings when it starts
 		network = vm.Inside
 	}
 	differs("address", network[change.AddressOf(0)], change.GuestSettings(w.Spec, g)[change.AddressOf(0)])
@@ -191,9 +191,8 @@ func (w *written) differingSettings(g *spec.Guest, vm *plantest.VM) []string {
 	return all
 }
 
-// Whatever people change in the Spec, also while runs are cut off: what can be done without
-// destroying anything is done, and of the rest the plan says why not. No data disk is lost, the
-// product never costs the cluster its quorum (Violations of the model), and then it does nothing.
+// For any edit of the Spec, and also if runs are interrupted, each non-destructive change is applied and the plan explains the
+// others. No data disk is lost, no step loses the quorum (the model's Violations), and the final plan is empty.
 func TestEveryChangeOfTheSpecIsDoneOrExplained(t *testing.T) {
 	t.Parallel()
 	checkProperty(t, worlds/5, func(t *rapid.T) {
@@ -239,7 +238,7 @@ func TestEveryChangeOfTheSpecIsDoneOrExplained(t *testing.T) {
 	})
 }
 
-// movesByRecreation tells whether a guest is to move between hosts that are in no PVE cluster, or with a device of its host.
+// movesByRecreation reports whether a guest is to move between hosts that are in no PVE cluster, or with a device of its host.
 func (w *written) movesByRecreation(name string) bool {
 	vm := w.vm(name)
 	if vm == nil {
@@ -249,7 +248,7 @@ func (w *written) movesByRecreation(name string) bool {
 	return tied && w.HostOf(vm).Name != w.Spec.Guests[name].Host
 }
 
-// apply plans and carries out; with luck 0 all ends well. Nothing is destroyed but for a move.
+// apply makes a plan and runs it. With luck 0, all steps succeed. Only a move may destroy a VM.
 func (w *written) apply(luck int) {
 	p := w.Plan()
 	for _, s := range p.GetSteps() {
@@ -263,7 +262,7 @@ func (w *written) apply(luck int) {
 		}
 		return plantest.Outcome(rapid.IntRange(0, plantest.Outcomes-1).Draw(w.t, "how"))
 	})
-	for _, name := range w.Spec.GuestNames() { // what runs boots also when nobody waits for it
+	for _, name := range w.Spec.GuestNames() { // a running guest boots even if no step waits for it
 		if vm := w.vm(name); vm != nil && vm.Power == homelabv1.Power_POWER_RUNNING {
 			vm.Booted = true
 			vm.MachineID = "m-" + vm.UUID

@@ -4,14 +4,14 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// count is a plan in numbers, for people and for exit codes.
+// planSummary holds the totals of a plan, for output and for exit codes.
 type count struct {
 	Steps     int
 	Recreate  int // guests to be destroyed and recreated
-	Delete    int // guests to be destroyed for good
-	Create    int // guests to be made
-	Start     int // guests to be started that exist
-	Join      int // guests that start or join the cluster and exist already
+	Delete    int // guests to be destroyed permanently
+	Create    int // guests to be created
+	Start     int // existing guests to be started
+	Join      int // existing guests that create or join the cluster
 	Guests    int // guests with at least one step
 	Unchanged int // guests that need nothing
 	Skipped   int // notes of something unreachable, unknown or busy
@@ -19,7 +19,7 @@ type count struct {
 	Warnings  int
 }
 
-// summarise counts a plan. A guest is counted once, by its earliest action.
+// summarizePlan returns the totals of a plan. A guest is counted once, by its earliest action.
 func summarise(p *homelabv1.Plan) count {
 	c := count{Steps: len(p.GetSteps())}
 	counted := map[string]bool{}
@@ -48,7 +48,7 @@ func summarise(p *homelabv1.Plan) count {
 		case homelabv1.Action_ACTION_FETCH, homelabv1.Action_ACTION_VERIFY, homelabv1.Action_ACTION_RESET, homelabv1.Action_ACTION_RESUME,
 			homelabv1.Action_ACTION_CLEAN, homelabv1.Action_ACTION_ADOPT, homelabv1.Action_ACTION_SOAK:
 		default:
-			continue // what follows tells more
+			continue // a later step is more specific
 		}
 		counted[s.GetGuest()] = true
 	}
@@ -76,6 +76,5 @@ func summarise(p *homelabv1.Plan) count {
 	return c
 }
 
-// isPartial says whether something was skipped that should be done: a reason
-// for exit code 3.
+// isPartial reports whether necessary work was skipped, which leads to exit code 3.
 func (c count) isPartial() bool { return c.Skipped+c.Refused > 0 }

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// checkFixes wants each note to name exactly the fixes that it carries, each on lines of its own.
+// checkFixes checks that the text of each note names exactly the note's fixes, each on separate lines.
 func checkFixes(t *testing.T, p *homelabv1.Plan) {
 	t.Helper()
 	for _, n := range p.GetNotes() {
@@ -27,7 +27,7 @@ func checkFixes(t *testing.T, p *homelabv1.Plan) {
 	}
 }
 
-// checkDecisions wants a decision for each guest with steps, and the same word for it as in the plan of an older controller.
+// checkDecisions checks that each guest with steps has a decision, described by the same word as in the plan of an older controller.
 func checkDecisions(t *testing.T, p *homelabv1.Plan) {
 	t.Helper()
 	effects := words.Of(p)

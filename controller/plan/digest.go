@@ -19,7 +19,7 @@ import (
 )
 
 // digest returns a SHA-256 in hex of what a person confirms: the actions, their targets, what they destroy,
-// their order and the Spec. It leaves out reasons, times and measured values, which change with every observation.
+// their order and the Spec. It omits reasons, times and measured values, which change with every observation.
 func digest(steps []*homelabv1.Step, specDigest string) string {
 	sorted := slices.Clone(steps)
 	slices.SortFunc(sorted, func(a, b *homelabv1.Step) int { return strings.Compare(a.GetId(), b.GetId()) })

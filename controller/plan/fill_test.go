@@ -25,9 +25,8 @@ func read(t rapid.TB, text []byte, into any) {
 	}
 }
 
-// fillMessage lays YAML over a message, in words that are short to write: a Fact is
-// "yes", "no: why" or "unknown: why", an enum value its last word, and sizes
-// have units. Lists replace what is there.
+// fillMessage sets the fields of a message from abbreviated YAML. A Fact is "yes", "no: why" or "unknown: why", an enum value
+// is its last word, and sizes have units. A list replaces the existing list.
 func fillMessage(t *testing.T, m protoreflect.Message, from any) {
 	t.Helper()
 	values, ok := from.(map[string]any)

@@ -27,11 +27,11 @@ type story struct {
 	seen assess.Observed
 	now  time.Time
 	key  mark.Key
-	// stages is nil unless the story is an update or a reboot. Then want asks for its first part.
+	// stages is nil unless the story is an update or a reboot. Then want asks for its first stage.
 	stages []plan.Stage
 }
 
-// plans returns the plan, or the preview of each stage. Of the parts that follow a reboot, it has only the titles.
+// plans returns the plan, or the preview of each stage. Of the stages that follow a reboot, it has only the titles.
 func (s *story) plans() (all []*homelabv1.Plan) {
 	if s.stages == nil {
 		return []*homelabv1.Plan{s.plan()}
@@ -140,7 +140,7 @@ func (s *story) readRemembered(t *testing.T, text []byte) {
 		Cluster   *struct {
 			First     string
 			CA        string `yaml:"ca"`
-			Snapshot  string // with whose data it starts
+			Snapshot  string // the snapshot that the cluster is restored from
 			Restoring string
 		}
 		Guests map[string]struct {
@@ -176,7 +176,7 @@ func (s *story) readRemembered(t *testing.T, text []byte) {
 			Last           *records.LastSettings
 			Back           string
 			Holder         int32
-			RollbackDiskVM int32 `yaml:"keeper"` // of the system disk that was put away last
+			RollbackDiskVM int32 `yaml:"keeper"` // the VM with the most recently retained system disk
 			Disk           int32 // the generation of the old system disk that it got back
 			Data           []string
 			KeptMounts     map[string]string `yaml:"keptMounts"` // of the system disk of generation 1, in VM 200
@@ -271,7 +271,7 @@ func (s *story) readRemembered(t *testing.T, text []byte) {
 	}
 }
 
-// at is a time of the story's day, as 13:58; zero for none.
+// parseTime parses a time on the story's day, such as 13:58. It returns zero for an empty text.
 func (s *story) at(t *testing.T, text string) time.Time {
 	t.Helper()
 	if text == "" {
@@ -284,8 +284,8 @@ func (s *story) at(t *testing.T, text string) time.Time {
 	return time.Date(2026, 11, 22, clock.Hour(), clock.Minute(), clock.Second(), 0, time.UTC)
 }
 
-// readRequests reads asked.yaml, what a person confirmed or asked for by name, and
-// history.yaml, since when signals were seen.
+// readRequests reads asked.yaml, which has the user's request and confirmations, and history.yaml, which has the start time of
+// each signal.
 func (s *story) readRequests(t *testing.T, asked, history []byte) {
 	t.Helper()
 	var a struct {
@@ -300,7 +300,7 @@ func (s *story) readRequests(t *testing.T, asked, history []byte) {
 		OfOthers      map[string]bool `yaml:"ofOthers"`
 		NoRestart     bool            `yaml:"noRestart"`
 		IgnoreBudgets map[string]bool `yaml:"ignoreBudgets"`
-		// VolumesUnknown says that the cluster never told which volumes there are.
+		// VolumesUnknown is true if the cluster never listed its volumes.
 		VolumesUnknown bool `yaml:"volumesUnknown"`
 	}
 	read(t, asked, &a)
@@ -436,7 +436,7 @@ func (s *story) healthyObservation(t *testing.T, name string) *homelabv1.Observa
 	return o
 }
 
-// vm is a VM of the story: with `guest` one of ours, as the Spec would make it.
+// vm builds a VM of the story. With the key `guest`, the VM is ours and matches the Spec.
 func (s *story) vm(t *testing.T, host string, given map[string]any) *homelabv1.VirtualMachine {
 	t.Helper()
 	vm := &homelabv1.VirtualMachine{
@@ -478,8 +478,8 @@ func (s *story) vm(t *testing.T, host string, given map[string]any) *homelabv1.V
 	return vm
 }
 
-// guestProbe is the probe result of a guest that booted well and holds no k3s; with `member`
-// it is one of the cluster of cluster.yaml.
+// guestProbe returns the probe result of a booted guest without k3s. With the key `member`, the guest is a node of the cluster
+// in cluster.yaml.
 func (s *story) guestProbe(t *testing.T, guest string, given map[string]any, cluster any) *homelabv1.GuestLook {
 	t.Helper()
 	yes := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}

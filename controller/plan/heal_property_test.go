@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// drawFleet draws a fleet that is well: three to six guests, a host each, two to
-// five of them servers, some with data disks, a standby at times.
+// drawFleet draws a healthy fleet of three to six guests, each on its own host. Two to five guests are servers, some have data
+// disks, and one may be a standby.
 func drawFleet(t *rapid.T) *plantest.World { return drawFleetOn(t, 6) }
 
 // drawFleetOn is drawFleet with at most that many hosts.
@@ -68,7 +68,7 @@ func drawFleetOn(t *rapid.T, hosts int) *plantest.World {
 	return w
 }
 
-// injectFault is one thing that goes wrong in a fleet; what it did can be mended.
+// injectFault injects one random fault that can be repaired.
 func injectFault(t *rapid.T, w *plantest.World) {
 	h := w.Hosts[rapid.SampledFrom(w.Spec.HostNames()).Draw(t, "host")]
 	var vm *plantest.VM
@@ -128,7 +128,7 @@ func injectFault(t *rapid.T, w *plantest.World) {
 	}
 }
 
-// clearFaults takes back what went wrong around the guests.
+// clearFaults removes the injected faults outside the guests.
 func clearFaults(w *plantest.World) {
 	for _, h := range w.Hosts {
 		h.Off = false
@@ -143,11 +143,9 @@ func clearFaults(w *plantest.World) {
 	}
 }
 
-// Rules 2 to 11 against random faults: whatever breaks, and however steps end,
-// never two guests of a name, never anything destroyed that is not ours or runs
-// or is still in the cluster, never a data disk lost or hidden by an empty one,
-// never the quorum lost by our doing. When all is mended the same command comes
-// to rest, and then does nothing.
+// This tests rules 2 to 11 against random faults and step outcomes. No two guests have the same name. No VM is destroyed that
+// is foreign, running or still in the cluster. No data disk is lost or hidden by an empty disk, and no step loses the quorum.
+// Once the faults are cleared, repeating the command leads to an empty plan.
 func TestNothingIsLostWhateverBreaks(t *testing.T) {
 	t.Parallel()
 	checkProperty(t, worlds, func(t *rapid.T) {

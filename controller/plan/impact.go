@@ -11,11 +11,11 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// Outage is the steps of a plan that end pods at the same time: that of one guest, those of a host that is drained,
-// or those of guests stop.
+// Outage holds the steps of a plan that terminate pods at the same time: the step of one guest, the steps of a drained host,
+// or the steps of hlctl guests stop.
 type Outage []*homelabv1.Step
 
-// Outages returns those of a plan.
+// Outages returns the outages of a plan.
 func Outages(p *homelabv1.Plan) (all []Outage) {
 	var together Outage
 	for _, s := range p.GetSteps() {
@@ -37,7 +37,7 @@ func stopsByName(s *homelabv1.Step) bool {
 	return s.GetAction() == homelabv1.Action_ACTION_STOP && !s.GetRestarts() && !s.GetGuardsWorkloads()
 }
 
-// Message returns the outage for an agent.
+// Message returns the outage as a protocol message for a host agent.
 func (o Outage) Message() *homelabv1.Outage {
 	m := &homelabv1.Outage{}
 	for _, s := range o {
@@ -53,7 +53,7 @@ func (o Outage) Message() *homelabv1.Outage {
 	return m
 }
 
-// AddImpacts gives a plan the impact of each of its Outages, and the warnings that sum them up. Its digest stays.
+// AddImpacts adds the impact of each outage to a plan, with warnings that summarize the impacts. The plan's digest does not change.
 func AddImpacts(p *homelabv1.Plan, impacts []*homelabv1.Impact) {
 	p.Impacts = impacts
 	if text := workload.Surges(impacts); text != "" {
@@ -75,7 +75,7 @@ func AddImpacts(p *homelabv1.Plan, impacts []*homelabv1.Impact) {
 	}
 }
 
-// budgetRule is what follows if a budget stays closed.
+// budgetRule says what happens if a PodDisruptionBudget still allows no disruptions at the end of a drain.
 type budgetRule int
 
 const (

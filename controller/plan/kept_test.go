@@ -14,7 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// TestPlanExplainsWhySystemDiskIsNotRetained: the plan says so, and that the disk is destroyed.
+// The plan says why the system disk is not retained, and that the disk is destroyed.
 func TestPlanExplainsWhySystemDiskIsNotRetained(t *testing.T) {
 	text, err := os.ReadFile("testdata/kept-recreate.txtar")
 	if err != nil {

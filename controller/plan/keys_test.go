@@ -113,8 +113,7 @@ var atOnce = []string{
 	"timeouts.drain", "timeouts.verify", "count", "hosts",
 }
 
-// TestPlanMentionsEveryChangedKey of a guest that exists: what the Spec's reference says of a
-// change is either done or said.
+// For an existing guest, each change that the Spec's reference describes leads to a step or a note.
 func TestPlanMentionsEveryChangedKey(t *testing.T) {
 	archive := txtar.Parse([]byte(changeable))
 	make := func(over string) string {
@@ -177,7 +176,7 @@ func TestPlanMentionsEveryChangedKey(t *testing.T) {
 	}
 }
 
-// changedSpec is the Spec with YAML over the guest db.
+// changedSpec returns the Spec with YAML merged into the guest db.
 func changedSpec(t *testing.T, text []byte, over string) *spec.Spec {
 	t.Helper()
 	var all, with map[string]any

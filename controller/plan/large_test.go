@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// All that is allocated counts, so what is held at once is less. The race detector would add to it.
+// The test counts all allocations, so the peak memory is lower. The race detector would add allocations.
 func TestAPlanForALargeFleetAllocatesUnder300MB(t *testing.T) {
 	w := plantest.NewFleet(1000, 10000, 5000)
 	want := w.Desired()

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/tools/txtar"
 )
 
-// sections returns the sections of a story by name, laid over those of the story that it is like.
+// sections returns the sections of a story by name, merged over those of the story that its section "like" names.
 func sections(t *testing.T, archive *txtar.Archive) map[string][]byte {
 	t.Helper()
 	own := map[string][]byte{}

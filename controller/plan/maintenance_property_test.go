@@ -49,7 +49,7 @@ func drawUpdates(t *rapid.T, w *plantest.World) {
 	}
 }
 
-// repairMaintenance ends the faults of verify commands, repositories and reboots.
+// clearMaintenanceFaults clears the faults of verify commands, repositories and reboots.
 func repairMaintenance(w *plantest.World) {
 	w.ClusterFailsFrom = 0
 	for _, h := range w.Hosts {
@@ -69,9 +69,9 @@ type operator struct {
 	story []string
 	calm  bool // nothing is broken, so nothing may be refused
 	lucky bool // no step fails by chance
-	steps int  // that were planned so far
+	steps int  // the number of steps planned so far
 
-	// These are of the present run.
+	// These fields describe the current run.
 	op    *assess.Operation
 	p     *homelabv1.Plan
 	state *assess.State
@@ -89,7 +89,7 @@ func (k *operator) Begin(op *assess.Operation, p *homelabv1.Plan) *homelabv1.Pla
 	if op.Is(assess.OpHostTurn) && plantest.IsBlocked(p) && (len(p.GetSteps()) > 0 || p.GetDrain() != nil) {
 		k.fail("the host is refused, and still changed")
 	}
-	if k.state.Quorum.TooFewRun { // there is none to keep; a real join waits for it, but the model's fails
+	if k.state.Quorum.TooFewRun { // there is no quorum to keep; a real join waits for a quorum, but the model's join fails
 		checkNoCycle(k.t, p)
 		return p
 	}
@@ -131,7 +131,7 @@ func (k *operator) checkHealthCheckOrder(s *homelabv1.Step) {
 	}
 }
 
-// injectFault is one fault that a rollout may meet.
+// injectFault injects one random fault that a rollout may meet.
 func (k *operator) injectFault() {
 	name := rapid.SampledFrom(k.Spec.GuestNames()).Draw(k.t, "guest")
 	h, vm := k.Hosts[k.Spec.Guests[name].Host], k.vm(name)

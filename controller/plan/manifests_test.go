@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// An older agent does not tell what its manifests hold, and cannot keep an object that changes its file.
+// An older host agent does not list the objects in its manifests, and cannot keep an object that moves to another file.
 func TestManifestsThroughAnOlderAgentAreJudgedByTheLastSpec(t *testing.T) {
 	archive, err := txtar.ParseFile("testdata/k3s-files.txtar")
 	if err != nil {

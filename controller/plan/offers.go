@@ -8,10 +8,10 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// Offers advises on what is no problem: retained disks, pending updates, and guests that rest or are outdated.
+// Offers suggests next steps for things that are not problems: retained disks, pending updates, and stopped or outdated guests.
 type Offers struct{ a *Adviser }
 
-// offerGuests is trialGuests for Offers. It is low, because a healthy fleet pays it at each check.
+// maxOfferGuests is maxTrialGuests for Offers. The limit is low, because even a healthy fleet has this cost at each check.
 const offerGuests = 1_000
 
 // Offers returns the Offers, which reuse the plans that were made so far.

@@ -38,7 +38,7 @@ func anyOrder(t *rapid.T, w *plantest.World, p *homelabv1.Plan) *homelabv1.Plan 
 	return mixed
 }
 
-// interrupts says whether a guest may be away from this step on.
+// interrupts reports whether a guest may be unavailable from this step on.
 func interrupts(s *homelabv1.Step) bool {
 	return action.Of(s.GetAction()).Disruptive && !action.LiveOnly(s.GetChanges()) || s.GetAction() == homelabv1.Action_ACTION_MIGRATE
 }

@@ -16,14 +16,14 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// people is a fleet and what people do to it.
+// userFleet is a fleet on which users take random actions.
 type people struct {
 	*plantest.World
 	t *rapid.T
 }
 
-// doRandomEvent is one thing that happens: somebody edits the Spec, deletes a guest, or stops
-// or pauses a VM on Proxmox's web page, all power fails for a while, or a newer image is rolled out.
+// doRandomEvent simulates one event: a user edits the Spec, deletes a guest, or stops or pauses a VM in the Proxmox UI, the
+// power fails for a while, or a newer image is rolled out.
 func (w *people) doRandomEvent() string {
 	names := w.Spec.GuestNames()
 	pick := func(from []string) string { return rapid.SampledFrom(from).Draw(w.t, "guest") }
@@ -33,7 +33,7 @@ func (w *people) doRandomEvent() string {
 	case kind == 0 && len(names) > 1:
 		name := pick(names)
 		if w.Spec.Guests[name].IsServer() && w.countServers() == 1 {
-			return "nothing happens" // without any nobody could be asked about the cluster
+			return "nothing happens" // without a server, the cluster could not be queried
 		}
 		w.Dropped[name] = w.Spec.Guests[name]
 		delete(w.Spec.Guests, name)
@@ -90,8 +90,7 @@ func (w *people) vm(guest string) *plantest.VM {
 	return nil
 }
 
-// cutPower cuts all power and boots the hosts in any order. People run apply at times
-// while some are still off.
+// cutPower cuts all power and boots the hosts in random order. The user sometimes runs apply while some hosts are still off.
 func (w *people) cutPower() {
 	w.CutPower()
 	w.advanceTime()
@@ -109,7 +108,7 @@ func (w *people) advanceTime() {
 	w.Now = w.Now.Add(rapid.SampledFrom([]time.Duration{30 * time.Second, 3 * time.Minute, time.Hour}).Draw(w.t, "later"))
 }
 
-// unhealthyGuests are the guests of the Spec that are not as they should be.
+// unhealthyGuests describes the guests of the Spec that are not in their desired state.
 func (w *people) unhealthyGuests() string {
 	var b strings.Builder
 	for _, g := range assess.Of(w.Desired(), w.Observed(), w.Now).Guests {
@@ -130,7 +129,7 @@ func TestOneApplyBringsEverythingBackAfterAPowerCut(t *testing.T) {
 		w := &people{World: drawFleet(t), t: t}
 		for _, name := range w.Spec.GuestNames() {
 			g := w.Spec.Guests[name]
-			if g.OnUnhealthy == spec.PolicyReport { // nothing is done with it by itself
+			if g.OnUnhealthy == spec.PolicyReport { // such a guest is not repaired automatically
 				g.OnUnhealthy = spec.PolicyRestart
 			}
 			if g.IsK3sNode() && rapid.IntRange(0, 2).Draw(t, "volumes") == 0 {
@@ -151,7 +150,7 @@ func TestOneApplyBringsEverythingBackAfterAPowerCut(t *testing.T) {
 			w.check(t, story)
 		}
 
-		for range 5 { // until all is well
+		for range 5 { // until all guests are healthy
 			w.Apply(w.Plan(), well)
 			w.Watch(time.Hour)
 		}

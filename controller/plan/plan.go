@@ -45,7 +45,7 @@ func planWithoutDigest(want assess.Desired, seen assess.Observed, now time.Time)
 	return build(state, decide.All(state))
 }
 
-// build runs the last two stages.
+// buildPlan runs the last two stages of the planner, rollout and steps.
 func build(state *assess.State, decided decide.Result) *homelabv1.Plan {
 	all, ok := steps.Build(rollout.Order(state, decided.Decisions))
 	if !ok { // the steps that could run are only part of what was decided

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// twoServers is a world with two servers and an agent on three hosts.
+// twoServers returns a world with two servers and a worker on three hosts.
 func twoServers() *plantest.World {
 	s := &spec.Spec{
 		Name: plantest.Fleet, VMIDs: spec.VMIDRange{First: 200, Last: 299}, Networks: map[string]*spec.Network{"lan": {Name: "lan"}},
@@ -73,7 +73,7 @@ func TestGuestHealth(t *testing.T) {
 		name   string
 		happen func(*plantest.World)
 		health assess.Health
-		reason string // a part of it
+		reason string // a part of the expected reason
 	}{
 		{name: "well", happen: func(*plantest.World) {}, health: assess.Healthy, reason: ""},
 		{
@@ -187,7 +187,7 @@ func TestSharesOfMemoryAreResolvedOnce(t *testing.T) {
 	}
 }
 
-// What is planned from must stay as it was: others read it at the same time.
+// Make must not modify its input, because other goroutines read the input concurrently.
 func TestMakeDoesNotModifyItsArguments(t *testing.T) {
 	w := twoServers()
 	w.Apply(w.Plan(), func(s *homelabv1.Step) plantest.Outcome {
@@ -208,7 +208,7 @@ func TestMakeDoesNotModifyItsArguments(t *testing.T) {
 	}
 
 	p := plan.Make(want, seen, w.Now)
-	for _, s := range p.GetSteps() { // nor is anything of it in the plan
+	for _, s := range p.GetSteps() { // the plan must not share memory with the input either
 		s.After = append(s.After, "x")
 		s.Reason = "x"
 	}

@@ -25,12 +25,11 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// worlds is how many random worlds a rule is held against.
+// worldCount is the number of random worlds in which a rule is tested.
 const worlds = 4000
 
-// checkProperty runs a property over n random worlds, over fewer under the race
-// detector, which finds nothing in what starts no goroutine: make test runs all
-// without it too. Over as many as -rapid.checks says when it is given.
+// checkProperty tests a property in n random worlds, or in as many as -rapid.checks sets. It uses fewer under the race
+// detector, which finds nothing in code without goroutines. make test also runs all worlds without the race detector.
 func checkProperty(t *testing.T, n int, property func(*rapid.T)) {
 	t.Helper()
 	checksFlag.Lock()
@@ -116,8 +115,7 @@ func drawSpec(t *rapid.T) *spec.Spec {
 	return s
 }
 
-// drawWorld draws a world with a past: plans that were carried out more or less
-// well, and accidents in between.
+// drawWorld draws a world with a history of partly successful runs, and of accidents between them.
 func drawWorld(t *rapid.T, accidents bool) *plantest.World {
 	w := plantest.New(drawSpec(t))
 	alone := rapid.IntRange(0, 3).Draw(t, "alone") == 0
@@ -140,7 +138,7 @@ func drawWorld(t *rapid.T, accidents bool) *plantest.World {
 	return w
 }
 
-// apply plans and carries out; with luck 0 all ends well. Otherwise the run may be one of heal.
+// apply makes a plan and runs it. With luck 0, all steps succeed. Otherwise the run may be an automatic repair.
 func apply(t *rapid.T, w *plantest.World, luck int) bool {
 	w.Watch(rapid.SampledFrom([]time.Duration{0, 0, 2 * time.Minute, 11 * time.Minute}).Draw(t, "watched"))
 	heal := luck > 0 && rapid.IntRange(0, 3).Draw(t, "heal") == 3
@@ -166,7 +164,7 @@ func injectAccident(t *rapid.T, w *plantest.World) {
 	}
 
 	free := int32(rapid.IntRange(199, 213).Draw(t, "number"))
-	for _, other := range w.Hosts { // Proxmox itself keeps VMIDs apart, and so do people
+	for _, other := range w.Hosts { // Proxmox and its users keep VMIDs unique
 		if other.VMs[free] != nil || slices.Contains(other.Containers, free) {
 			free += 100
 		}
@@ -215,7 +213,7 @@ func injectAccident(t *rapid.T, w *plantest.World) {
 		vm.Snapshots = append(vm.Snapshots, "before")
 	case kind == 20:
 		vm.Active = false
-	case kind == 21 && !vm.Half && !vm.Ours: // also in a placeholder VM, and in a VM that keeps an old system disk
+	case kind == 21 && !vm.Half && !vm.Ours: // also in a placeholder VM, and in a VM that retains an old system disk
 		w.Park(vm)
 	case kind == 22:
 		vm.Plugged = []string{"scsi9"}
@@ -230,10 +228,9 @@ func injectAccident(t *rapid.T, w *plantest.World) {
 	}
 }
 
-// Rules 2, 3 and 10 and the joining half of 4, held against what truly is: no
-// step ever touches what is not ours, makes a second guest or VMID, starts a
-// second cluster, joins without quorum or beside a learner, or runs where it
-// must not; whatever fails in between, whoever is unreachable, whatever is forgotten.
+// This tests rules 2, 3 and 10, and rule 4 for joins, against the model's true state. No step touches a foreign VM, duplicates
+// a guest or a VMID, creates a second cluster, joins without a quorum or beside a learner, or runs where it is forbidden. That
+// also holds with failed steps, unreachable machines and lost records.
 func TestNoPlanEverDoesWhatMustNeverHappen(t *testing.T) {
 	t.Parallel()
 	checkProperty(t, worlds, func(t *rapid.T) {
@@ -243,7 +240,7 @@ func TestNoPlanEverDoesWhatMustNeverHappen(t *testing.T) {
 	})
 }
 
-// Every plan can be carried out as it is, and says something of every guest.
+// Every plan can run as it is, and mentions every guest.
 func TestPlansAreWellFormed(t *testing.T) {
 	checkProperty(t, worlds/5, func(t *rapid.T) {
 		w := drawWorld(t, true)
@@ -309,7 +306,7 @@ func TestPlansAreWellFormed(t *testing.T) {
 	})
 }
 
-// Rule 1: to know less never means to do more.
+// Rule 1: less information never leads to more steps.
 func TestUnknownNeverAddsAStep(t *testing.T) {
 	t.Parallel()
 	checkProperty(t, worlds, func(t *rapid.T) {
@@ -326,11 +323,10 @@ func TestUnknownNeverAddsAStep(t *testing.T) {
 	})
 }
 
-// changingSteps are the steps that change something, by what they do to whom. Waiting,
-// saving and the Spec's own checks do not; whether a server starts or joins the
-// cluster is one deed, and through whom another one leaves it makes none. That a VM is
-// resumed is no more than that it is started, which a recreation ends with. A server
-// without which its cluster cannot answer is started all the same: the reason is that the cluster does not respond.
+// changingSteps returns the steps that change something, by action and target. Waiting, saving and the Spec's verify commands
+// change nothing. Creating and joining the cluster count as one action, and the server through which a node leaves does not
+// matter. A resume counts as a start, with which a recreation also ends. A server that the cluster needs in order to answer is
+// started in any case, because the cluster does not respond.
 func changingSteps(p *homelabv1.Plan) map[string]bool {
 	ids := map[string]bool{}
 	for _, s := range p.GetSteps() {
@@ -354,7 +350,7 @@ func changingSteps(p *homelabv1.Plan) map[string]bool {
 	return ids
 }
 
-// allowedChangingSteps are the deeds of a plan that knows everything, with all its starts.
+// allowedChangingSteps returns the changing steps of a plan with complete information, including all its starts.
 func allowedChangingSteps(p *homelabv1.Plan) map[string]bool {
 	ids := changingSteps(p)
 	for _, s := range p.GetSteps() {
@@ -483,8 +479,7 @@ func stepIDs(p *homelabv1.Plan) []string {
 	return ids
 }
 
-// In a fleet without accidents one apply does it all, and what failed or was
-// killed on the way is made good by the next ones.
+// In a fleet without accidents, one apply is enough. Later applies complete the steps that failed or were killed.
 func TestACarriedOutPlanLeavesAnEmptyPlan(t *testing.T) {
 	t.Parallel()
 	checkProperty(t, worlds, func(t *rapid.T) {
@@ -517,7 +512,7 @@ func TestDigestIgnoresTimesAndReasons(t *testing.T) {
 		a := w.Plan()
 		w.Now = w.Now.Add(90 * time.Second)
 		b := plan.Make(w.Desired(), w.Observed(), w.Now)
-		// With time evidence ripens and back-offs end: that is another plan.
+		// Timeouts and back-offs expire over time, which gives a different plan.
 		if cmp.Equal(stepIDs(a), stepIDs(b)) != (a.GetDigest() == b.GetDigest()) {
 			t.Fatalf("the digest changes with time")
 		}

@@ -2,5 +2,5 @@
 
 package plan_test
 
-// slower is what the race detector costs.
+// slower is the slowdown factor of the race detector.
 const slower = 1

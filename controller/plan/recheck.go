@@ -12,14 +12,14 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// Allowed says whether a step that takes something away may be carried out now: yes, no or unknown. The controller asks
-// with a fresh observation just before it sends the step.
+// RecheckStep returns whether a disruptive step may run now: yes, no or unknown. The controller calls it with a fresh
+// observation just before sending the step.
 func Allowed(want assess.Desired, seen assess.Observed, s *homelabv1.Step, now time.Time) *homelabv1.Fact {
 	return reasonToFact(recheck(want, seen, s, now))
 }
 
-// AllowedAgain is Allowed for a step that was sent before and did not end. A busy VM does not block it, because the
-// step itself may have started that work. A stop that has taken effect only confirms that.
+// RecheckRetriedStep is RecheckStep for a step that was sent before and did not finish. A busy VM does not block the step,
+// because the step itself may have started that work. Repeating a stop that has taken effect only confirms the stop.
 func AllowedAgain(want assess.Desired, seen assess.Observed, s *homelabv1.Step, now time.Time) *homelabv1.Fact {
 	vm := records.Guest{VMID: s.GetVmid(), UUID: s.GetUuid()}.VMIn(seen.Hosts[s.GetHost()].Observation)
 	if action.Of(s.GetAction()).StopsVM && vm.GetPower() == homelabv1.Power_POWER_STOPPED {

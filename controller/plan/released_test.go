@@ -9,7 +9,7 @@ import (
 )
 
 // releasedDigests are what release c594e4f, the first that stores a digest, computes for the Specs in testdata/released. Neither
-// ever changes: with another digest, an upgraded controller gives up the goal that it finds.
+// ever changes: with another digest, an upgraded controller abandons the goal that it finds.
 var releasedDigests = map[string]string{
 	"example-185ad63.yaml": "5936b46ebfb3337848d82b773039204604282d3e883d984cc737b4def54afc1b",
 	"example-5e43cae.yaml": "dcc5a9b8b95a153ca911915159f34d288c719f5eaa867c4a62d59df5f1d2f291",

@@ -92,7 +92,7 @@ func (a *Adviser) fixesForGuest(kind problem.Kind, g *assess.Guest) []remediatio
 		if ways := g.Condition.Warning.Ways(); len(ways) > 0 {
 			ways = slices.Clone(ways)
 			for i := range ways {
-				ways[i].Because = "" // it is the problem
+				ways[i].Because = "" // the problem already gives the cause
 			}
 			return ways
 		}

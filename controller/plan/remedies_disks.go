@@ -10,8 +10,8 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// fixesForRetainedDisk returns the undo that brings a disk back. If that is refused, it returns the fix for the refusal, and the fix that reads
-// the disk. It returns none if too many plans were made.
+// fixesForRetainedDisk returns the undo that restores a retained disk. If the undo is refused, it returns the fix for the
+// refusal, and the fix that reads the disk. It returns nothing once the trial limit is exceeded.
 func (a *Adviser) fixesForRetainedDisk(k *assess.KeptDisk, purpose string) []remediation.Way {
 	read := decide.ToRead(k)
 	if next := a.diskForUndo(k.Kept.Guest); next != nil && next.VM != k.VM {

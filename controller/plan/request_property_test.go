@@ -163,7 +163,7 @@ func drawRequest(t *rapid.T, want *assess.Desired, now time.Time) {
 	want.Operation = op
 }
 
-// drawPart completes a part of an update or a reboot.
+// drawPart completes a stage of an update or a reboot.
 func drawPart(t *rapid.T, want *assess.Desired, op *assess.Operation, now time.Time) {
 	host := rapid.SampledFrom(want.Spec.HostNames()).Draw(t, "host")
 	op.Guests = want.Spec.GuestNames()

@@ -7,8 +7,8 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 )
 
-// WithoutReboot returns the parts for a host whose updates are installed, and have turned out to need no reboot. Its guests then get ordinary
-// updates. The first of parts is the host's update.
+// WithoutReboot returns the stages for a host whose updates are installed, and have turned out to need no reboot. Its guests then get ordinary
+// updates. The first of stages is the host's update.
 func WithoutReboot(parts []Stage) (rest []Stage) {
 	host := parts[0].Op.Host
 	for _, part := range parts {
@@ -23,7 +23,7 @@ func WithoutReboot(parts []Stage) (rest []Stage) {
 	return rest
 }
 
-// Rollback returns the parts that start the guests of a host again, one for each Spec. rest are the parts that are not done. With
+// Rollback returns the stages that start the guests of a host again, one for each Spec. rest are the stages that are not done. With
 // awaitsReboot, the guests start only after the host has booted.
 func Rollback(host string, rest []Stage, awaitsReboot bool) (parts []Stage) {
 	for _, part := range rest {
@@ -40,7 +40,7 @@ func Rollback(host string, rest []Stage, awaitsReboot bool) (parts []Stage) {
 
 func returnTitle(host string) string { return "Return the guests of " + host + " to service" }
 
-// preliminaryStages returns the parts that start what an interrupted update or reboot has left off. Until then, the packages of those
+// preliminaryStages returns the stages that start what an interrupted update or reboot has left off. Until then, the packages of those
 // guests cannot be read, and the cluster may be unable to spare another node.
 func (b *stageBuilder) preliminaryStages() (parts []Stage) {
 	for _, st := range b.specs {

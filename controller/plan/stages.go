@@ -23,7 +23,7 @@ type MaintenanceRequest struct {
 	Hosts     []string
 	Reboots   bool
 	NoRestart bool
-	// Despite names the machines whose failed updates no longer hold the others.
+	// Despite names the machines whose failed updates no longer block the other machines.
 	Despite []string
 	// AcceptsPreliminary is true if the caller repeats its request after a preliminary plan.
 	AcceptsPreliminary bool
@@ -35,12 +35,12 @@ type Stage struct {
 	Op   *assess.Operation
 }
 
-// Stages divides an update or a reboot into parts. specs are all Specs, assessed with an inspection of the machines. There is at
-// least one part.
+// Stages divides an update or a reboot into stages. specs are all Specs, assessed with an inspection of the machines. There is at
+// least one stage.
 //
-// All machines download first. Then come the guests whose host stays on, and then the hosts. A host that reboots has three parts for
+// All machines download first. Then come the guests whose host stays on, and then the hosts. A host that reboots has three stages for
 // each Spec with guests there: they go down, they come back, and they are checked. All Specs install before the first guest stops.
-// Each part is planned when it is reached, and finds by itself what an interrupted attempt has done.
+// Each stage is planned when it is reached, and finds by itself what an interrupted attempt has done.
 func Stages(ask MaintenanceRequest, specs []*assess.State) []Stage {
 	a := &stageBuilder{MaintenanceRequest: ask, specs: specs, inspected: specs[0].Desired.Inspection, rebooting: map[string]bool{}}
 	if first := a.preliminaryStages(); ask.AcceptsPreliminary && len(first) > 0 {
@@ -67,7 +67,7 @@ func Stages(ask MaintenanceRequest, specs []*assess.State) []Stage {
 	parts = append(parts, hosts...)
 
 	removals := a.kernelRemovalStages()
-	if len(parts) == 1 && (len(hosts) == 0 || len(removals) == 0) { // a single part for guests removes their kernels itself
+	if len(parts) == 1 && (len(hosts) == 0 || len(removals) == 0) { // a single stage for guests removes their kernels itself
 		parts[0].Op.Maintenance.Title = ""
 		return parts
 	}
@@ -103,7 +103,7 @@ func (b *stageBuilder) requestedGuests(st *assess.State, match func(*assess.Gues
 	return names
 }
 
-// guestStages returns a part for the guests of each Spec whose hosts stay on. Beside other work, it leaves out a Spec that has none.
+// guestStages returns a stage for the guests of each Spec whose hosts stay on. If there is other work, it skips a Spec without work.
 func (b *stageBuilder) guestStages(hostsHaveWork bool) []Stage {
 	var all, working []Stage
 	for _, st := range b.specs {
@@ -130,7 +130,7 @@ func (b *stageBuilder) isDone(g *assess.Guest) bool {
 	return g.Want.Standby() || (fact.IsYes(pk.GetKnown()) && !assess.HasUpdates(pk) && pk.GetRebootNeeded() == "")
 }
 
-// hostStages returns the parts for a host, or none if it is known to need nothing.
+// hostStages returns the stages for a host, or none if it is known to need nothing.
 func (b *stageBuilder) hostStages(host string) []Stage {
 	pk := b.inspected.Hosts[host].GetPackages()
 	users := b.specsOn(host)
@@ -153,7 +153,7 @@ func (b *stageBuilder) hostStages(host string) []Stage {
 	return b.rebootStages(host, why, installs)
 }
 
-// rebootStages returns the parts for a host that reboots. installs names the host if it has updates of its own.
+// rebootStages returns the stages for a host that reboots. installs names the host if it has updates of its own.
 func (b *stageBuilder) rebootStages(host, why string, installs []string) []Stage {
 	users := b.specsOn(host)
 	hasWork := func(g *assess.Guest) bool { return g.Want.Host == host && !b.isDone(g) }
@@ -225,7 +225,7 @@ func runningOn(st *assess.State, host string) (names []string) {
 	return names
 }
 
-// downloadStages returns a part for each Spec whose machines have something to download.
+// downloadStages returns a stage for each Spec whose machines have something to download.
 func (b *stageBuilder) downloadStages() (parts []Stage) {
 	for _, st := range b.specs {
 		guests := b.requestedGuests(st, func(g *assess.Guest) bool { return assess.HasUpdates(b.inspected.Guests[g.Name]) })
@@ -245,7 +245,7 @@ func (b *stageBuilder) hasRemark(host string) bool {
 	return len(pk.GetNotOffered()) > 0 || pk.GetOldKernel() != ""
 }
 
-// kernelRemovalStages returns a part for each Spec whose updated machines have kernels to spare. Other machines keep theirs, so that a
+// kernelRemovalStages returns a stage for each Spec whose updated machines have kernels to spare. Other machines keep theirs, so that a
 // second update does nothing.
 func (b *stageBuilder) kernelRemovalStages() (parts []Stage) {
 	if b.NoRestart {

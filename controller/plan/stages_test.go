@@ -36,7 +36,7 @@ func twoSpecs(t *testing.T, guests, hosts map[string]*homelabv1.Packages) (state
 	return states
 }
 
-// partText returns a part's title, its guests, the hosts whose packages it is about, and whether it sends the reboot.
+// partText returns a stage's title, its guests, the hosts whose packages it is about, and whether it sends the reboot.
 func partText(part plan.Stage) string {
 	u := part.Op.Maintenance
 	text := fmt.Sprintf("%s %s: %s", part.Spec.Name, part.Op.Kind, u.Title)
@@ -157,7 +157,7 @@ func TestStagesOfTwoSpecs(t *testing.T) {
 	}
 }
 
-// The first Spec's part finishes the installation, so the preview of the second, which still sees it, must not refuse the reboot.
+// The first Spec's stage finishes the installation, so the preview of the second, which still sees it, must not refuse the reboot.
 func TestUnfinishedInstallationBlocksNeitherSpec(t *testing.T) {
 	unfinished := &homelabv1.Packages{Known: &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}, Unfinished: true, RebootNeeded: "a new kernel"}
 	states := twoSpecs(t, nil, map[string]*homelabv1.Packages{"pve1": unfinished})

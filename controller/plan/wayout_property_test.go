@@ -18,8 +18,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Once nothing breaks any more, a person who repeats apply and types what its notes print gets a healthy fleet. Only a
-// cluster with too many ruined servers, or with only two, needs more. No note asks for patience when patience does not help.
+// Once no new faults occur, a user who repeats apply and runs the fixes in its notes gets a healthy fleet. Only a cluster with
+// too many ruined servers, or with only two servers, needs more. No note asks the user to wait when waiting does not help.
 func TestEveryNoteLeadsToAHealthyFleet(t *testing.T) {
 	t.Parallel()
 	checkProperty(t, worlds/10, func(t *rapid.T) {
@@ -49,7 +49,7 @@ func TestEveryNoteLeadsToAHealthyFleet(t *testing.T) {
 	})
 }
 
-// drawTroubledUser draws a fleet that has met faults and wishes.
+// drawTroubledUser draws a user whose fleet has had random faults and requests.
 func drawTroubledUser(t *rapid.T) *user {
 	u := &user{World: drawFleet(t), t: t, typed: map[string]int{}}
 	for range rapid.IntRange(1, 3).Draw(t, "rounds") {
@@ -63,7 +63,7 @@ func drawTroubledUser(t *rapid.T) *user {
 	return u
 }
 
-// mendOutside ends the faults that only a person can end.
+// clearExternalFaults clears the faults that only a user can repair.
 func (u *user) mendOutside() {
 	clearFaults(u.World)
 	repairMaintenance(u.World)
@@ -103,13 +103,13 @@ func openNotes(p *homelabv1.Plan) []*homelabv1.Note {
 	})
 }
 
-// user knows nothing but what homelab says.
+// user simulates a user who acts only on homelab's output.
 type user struct {
 	*plantest.World
 	t     *rapid.T
-	typed map[string]int // how often each fix was taken
+	typed map[string]int // how often each fix was applied
 	story []string
-	// refusal is the plan of the last command of a note that did nothing.
+	// refusal is the plan of the last advised command that did nothing.
 	refusal *homelabv1.Plan
 }
 
@@ -126,7 +126,7 @@ func (u *user) failsInRuinedGuest(p *homelabv1.Plan) bool {
 	})
 }
 
-// injectFault is one fault, or one wish that meets the faults.
+// injectFault injects one random fault, or one user request that coincides with the faults.
 func (u *user) injectFault() {
 	g := u.Spec.Guests[rapid.SampledFrom(u.Spec.GuestNames()).Draw(u.t, "guest")]
 	vm := u.Hosts[g.Host].VMs[int32(g.VMID)]
@@ -193,10 +193,10 @@ func (u *user) applyUntilStuck() *homelabv1.Plan {
 	}
 }
 
-// often is how many times a person takes the same fix.
+// maxFixAttempts is how often the user tries the same fix.
 const often = 3
 
-// followNotes takes one fix from a plan's notes, the least used first. It reports whether there was one.
+// followNotes applies the least used fix in a plan's notes. It reports whether there was a fix.
 func (u *user) followNotes(p *homelabv1.Plan) bool {
 	var best remediation.Way
 	for _, w := range fixesOf(p) {
@@ -219,14 +219,14 @@ func (u *user) followNotes(p *homelabv1.Plan) bool {
 	return true
 }
 
-// canTake reports whether the model knows the first step of a fix.
+// canApplyFix reports whether the model can simulate the first step of a fix.
 func (u *user) canTake(w remediation.Way) bool {
 	_, planned := plan.DesiredFor(u.Desired(), w)
 	known := w.Command == remediation.Resume || slices.Contains(w.Args, "uncordon") || (w.Key == "k3s.version" && w.Value != "")
 	return (planned && w.Command != remediation.NewCluster) || known
 }
 
-// applyFix takes all steps of a fix, and reports whether the model knows them. A wait counts while time may still end a problem.
+// applyFix runs all steps of a fix, and reports whether the model can simulate them. A wait counts while time may still solve a problem.
 func (u *user) applyFix(w remediation.Way) bool {
 	if w.Kind == remediation.KindWait {
 		u.Pass(max(w.Until.Sub(u.Now), 0))
@@ -242,7 +242,7 @@ func (u *user) applyFix(w remediation.Way) bool {
 	return true
 }
 
-// applyFirstStep takes the first step of a fix. It returns its plan, if it has one.
+// applyFirstStep runs the first step of a fix, and returns the plan of that step, if any.
 func (u *user) applyFirstStep(w remediation.Way) *homelabv1.Plan {
 	want, planned := plan.DesiredFor(u.Desired(), w)
 	switch destroyed := w.Flag("--destroy"); {

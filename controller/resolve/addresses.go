@@ -27,14 +27,14 @@ const (
 type pool struct {
 	network   *spec.Network
 	addresses spec.AddressRange
-	promised  spec.AddressRange // to load balancers and other machines that the Spec names
+	promised  spec.AddressRange // for load balancers and other machines that the Spec names
 	next      netip.Addr
-	answering []string          // the addresses that were left out because a machine answers there
+	answering []string          // the addresses that were skipped because a machine answers there
 	probes    map[string]*Probe // by host
 }
 
-// chooseAddresses gives each interface without an ip, the address that it had. In a network with a range, a new one gets
-// the lowest free address.
+// chooseAddresses gives each interface without an ip its previous address. In a network with a range, a new interface gets the
+// lowest free address.
 func (r *resolver) chooseAddresses() {
 	type wish struct {
 		g   *guest
@@ -86,8 +86,8 @@ func (r *resolver) chooseAddresses() {
 	}
 }
 
-// reserveCurrentAddress returns the address that an interface has, or dhcp, and takes it. It returns "" if it has none in its
-// network's subnet. taken says which guest has an address.
+// reserveCurrentAddress reserves and returns the interface's current address, or "dhcp". It returns "" if the interface has no
+// address in its network's subnet. taken maps each address to its guest.
 func (r *resolver) reserveCurrentAddress(g *guest, nic int, taken map[netip.Addr]string) string {
 	var address netip.Prefix
 	byDHCP := false
@@ -286,7 +286,7 @@ func (r *resolver) giveAddress(g *guest, nic int, p *pool, taken map[netip.Addr]
 	g.recordChoice("networks["+strconv.Itoa(nic)+"].ip", a.String(), why)
 }
 
-// addProbes asks for the addresses of a pool that were given out unchecked. The spare ones double with each round.
+// addProbes requests probes for the addresses of a pool that were assigned unchecked. The number of spare probes doubles with each round.
 func (r *resolver) addProbes(p *pool, taken map[netip.Addr]string) {
 	for i, host := range slices.Sorted(maps.Keys(p.probes)) {
 		probe := p.probes[host]

@@ -38,7 +38,7 @@ func (f *fleet) vm(guest string) *plantest.VM {
 func TestAfterAnOlderBackupThePresentSpecHasNothingToDo(t *testing.T) {
 	const a, b = "{size: 2G, mount: /a}", "{size: 2G, mount: /b}"
 	disks := func(list ...string) string { return "  db: {dataDisks: [" + strings.Join(list, ", ") + "]}\n" }
-	for name, specs := range map[string][]string{ // the backup has the first
+	for name, specs := range map[string][]string{ // the backup has the first Spec
 		"a new data disk":            {disks(), disks(a)},
 		"two equal data disks":       {disks(), disks(a), disks(b, a)},
 		"one without a mount":        {disks(), disks("{size: 2G}")},
@@ -122,7 +122,7 @@ func TestAfterAnOlderBackupALowerCountKeepsADataDiskThatItLacks(t *testing.T) {
 func TestDiskThatAPersonAttachedIsNoDataDisk(t *testing.T) {
 	for _, c := range []struct {
 		restored   bool
-		disk, want string // no slot is a question
+		disk, want string // an empty want means that a question is expected
 	}{
 		{false, "{size: 2G, mount: /a}", "scsi2"},
 		{false, "{size: 2G}", "scsi2"},

@@ -47,12 +47,12 @@ func TestBenchResolve(t *testing.T) {
 	}
 }
 
-// largeSpec has three servers, and workers with further keys.
+// largeSpec returns a Spec with three servers, and workers with further keys.
 func largeSpec(workers int, keys string) string {
 	return head + "networks: {lan: {range: 10.0.1.1-10.0.99.254}}\n" + servers + fmt.Sprintf("  worker: {count: %d, %s k3s: {role: agent}}\n", workers, keys)
 }
 
-// largeFleet has 1,000 hosts that run the guests of largeSpec.
+// largeFleet returns 1,000 hosts that run the guests of largeSpec.
 func largeFleet(t *testing.T, workers int) *fleet {
 	t.Helper()
 	f := newFleet(t, 0)
@@ -72,7 +72,7 @@ func largeFleet(t *testing.T, workers int) *fleet {
 	return f
 }
 
-// One edit of a count touches all its members. A rule that looks at all guests for each of them takes minutes then.
+// One edit of a count changes all its guests. A rule that scans all guests for each changed guest then takes minutes.
 func TestBenchPlansThatChangeEveryGuest(t *testing.T) {
 	const workers = 9997
 	f := largeFleet(t, workers)

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/space"
 )
 
-// reserveCapacity takes from the account what a guest will need on its host: to be created, moved, started or enlarged.
+// reserveCapacity reserves what a guest will need on its host to be created, moved, started or enlarged.
 func (r *resolver) reserveCapacity(h *host, g *guest) {
 	if awaitsAdoption := g.earlier.vm == nil && g.earlier.vmHost == h.Name; awaitsAdoption {
 		return
@@ -39,7 +39,7 @@ func (r *resolver) memoryOn(h *host, g *guest) capacity.Memory {
 	return m
 }
 
-// addDisks adds what a guest's disks need on a host. If it gets a new VM there, that leaves out the system disk.
+// addDisks adds what a guest's disks need on a host. If it gets a new VM there, that excludes the system disk.
 func (r *resolver) addDisks(need capacity.StorageBytes, h *host, g *guest) (isNew bool) {
 	e := g.earlier
 	from := r.hostsBy[g.earlier.vmHost]

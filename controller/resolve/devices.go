@@ -27,8 +27,8 @@ func socketOf(g *guest) string {
 	return ""
 }
 
-// checkDeviceAmbiguity refuses to choose among hosts that may each have another device in a guest's socket. Nothing is chosen
-// if a count names its hosts, and has a member for each.
+// checkDeviceAmbiguity refuses to choose among hosts that may each have another device in a guest's socket. There is nothing
+// to choose if a count names its hosts, and has one guest for each host.
 func (r *resolver) checkDeviceAmbiguity(g *guest) blocker.Reason {
 	socket := socketOf(g)
 	if socket == "" {

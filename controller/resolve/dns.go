@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// resolversOf returns the DNS servers of a host that its guests in a network reach too. The agent has left out those on the
+// resolversOf returns the DNS servers of a host that its guests in a network reach too. The agent has skipped those on the
 // host itself and behind tunnels. A guest may have no IPv6 address, and no route to another bridge without a port.
 func resolversOf(h *host, n *spec.Network) (all []netip.Addr) {
 	for _, server := range h.Obs.GetDnsServers() {
@@ -105,7 +105,7 @@ func (r *resolver) addDNS(g *guest, n *spec.Network, has []netip.Addr) {
 	r.result.New = append(r.result.New, newChoice("networks", n.Name, "dns", strings.Join(addressStrings(servers), " "), reason))
 }
 
-// otherResolvers returns the DNS servers of a host in the network, with its name, or else the gateway. It leaves out own.
+// otherResolvers returns the DNS servers of a host in the network, with its name, or else the gateway. It skips own.
 func (r *resolver) otherResolvers(n *spec.Network, own []netip.Addr) (servers []netip.Addr, from string) {
 	for _, h := range r.hosts {
 		servers = withoutAddresses(resolversOf(h, n), own)
@@ -128,7 +128,7 @@ func (g *guest) mayHaveVM() bool {
 	return (g.earlier.exists() && !g.earlier.ended) || g.earlier.vmHost != ""
 }
 
-// fixedAddresses returns the stated and the chosen addresses of a guest.
+// fixedAddresses returns the explicit and the automatically assigned addresses of a guest.
 func (g *guest) fixedAddresses() (all []netip.Addr) {
 	for i, nic := range g.NICs {
 		a := nic.Address.Addr()

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// acceptsGuest reports whether a host takes a guest now.
+// acceptsGuest reports whether a guest can be placed on a host now.
 func (r *resolver) acceptsGuest(h *host, g *guest) bool {
 	if h.whyUnavailable.Blocks() || !g.mayGoTo(h) {
 		return false

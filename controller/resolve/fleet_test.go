@@ -31,7 +31,7 @@ type tester interface {
 	Fatalf(string, ...any)
 }
 
-// fleet plays the controller for the planner's model of a fleet.
+// fleet simulates the controller for the planner's model of a fleet.
 type fleet struct {
 	*plantest.World
 	t             tester
@@ -210,7 +210,7 @@ func placeOf(g *spec.Guest) string {
 	return g.Host + ".dhcp"
 }
 
-// questionsAndNotes returns the questions and the notes. A note is marked if its text has a command that its ways out lack.
+// questionsAndNotes returns the questions and the notes. A note is marked if its text has a command that its fixes lack.
 func questionsAndNotes(r resolve.Result) string {
 	lines := []string{r.Questions.String()}
 	for _, n := range r.Notes {

@@ -21,7 +21,7 @@ import (
 // guest is a guest of the short Spec.
 type guest struct {
 	*spec.Guest
-	// These hide the fields of the entry, and have the chosen values where those are open.
+	// These shadow the fields of the entry, and hold the assigned values of unset keys.
 	Image, User string
 	CPUs        int
 	Memory      spec.Memory
@@ -32,14 +32,14 @@ type guest struct {
 	entry   string // the name of its count, or its own
 	number  int
 	earlier earlier
-	takers  int // how many hosts would take it, up to manyHosts
+	takers  int // the number of hosts on which the guest fits, up to manyHosts
 	host    *host
-	waits   blocker.Reason // why it is left out of the complete Spec
+	waits   blocker.Reason // why the complete Spec omits the guest
 	choice  spec.GuestChoice
 	chosen  []*homelabv1.Choice
 }
 
-// earlier is what shows the values that a guest has. Each field may be empty.
+// earlierState holds the sources of a guest's current values. Each field may be empty.
 type earlier struct {
 	name        string      // the guest's own, or the one in was
 	guest       *spec.Guest // in the last Spec
@@ -47,12 +47,12 @@ type earlier struct {
 	vm          *homelabv1.VirtualMachine
 	vmHost      string
 	hardware    *homelabv1.Hardware       // of the VM, or as it was last applied
-	placeholder *homelabv1.VirtualMachine // the VM that keeps its data disks
+	placeholder *homelabv1.VirtualMachine // the VM that retains its data disks
 	host        string
 	// stale is true if the VM may be newer than the record and the last Spec, as after the restore of a backup.
 	stale bool
 	gone  bool // it is known to have no VM
-	// ended is true if a person has deleted it, and no undo can bring it back. Its image, sizes and keys are chosen again.
+	// ended is true if a person has deleted it, and no undo can bring it back. Its image, sizes and keys are assigned again.
 	ended bool
 }
 
@@ -63,7 +63,7 @@ type record struct {
 	Recreating, Deleted, Adopted     bool
 }
 
-// exists reports whether the guest has or may have a VM. Such a guest is never left out, because it would count as dropped.
+// exists reports whether the guest has or may have a VM. Such a guest is never skipped, because it would count as dropped.
 func (e earlier) exists() bool { return e.vm != nil || e.record.UUID != "" }
 
 func (g *guest) recordChoice(key, value, reason string) {
@@ -106,7 +106,7 @@ func (r *resolver) ownOrRenamed(g *guest) earlier {
 	return own
 }
 
-// rankedGuest is a guest of the Spec with what decides its turn.
+// rankedGuest is a guest of the Spec with its sort keys.
 type rankedGuest struct {
 	*spec.Guest
 	entry        string
@@ -135,7 +135,7 @@ func (r *resolver) findRetainedDisks() {
 	r.retainedDiskHost = map[string]string{}
 	newest := map[string]string{}
 	for name, places := range r.fleet.Ours {
-		if k, ok := mark.KeptOf(name); ok && name > newest[k.Guest] { // the name has the end of its time
+		if k, ok := mark.KeptOf(name); ok && name > newest[k.Guest] { // the name contains the expiry time
 			r.retainedDiskHost[k.Guest] = places[0].Host
 			newest[k.Guest] = name
 		}
@@ -218,7 +218,7 @@ func (r *resolver) earlierOf(g *guest, name string) earlier {
 	if at == "" && e.record.UUID != "" && !e.record.Recreating {
 		at = e.record.Host
 	}
-	// A move that has not happened is no choice. But a drain moves guests only for a while.
+	// A move that has not happened is not kept as an assignment. But a drain moves guests only temporarily.
 	if _, drained := r.Drained[e.host]; !drained && r.hostsBy[at] != nil && !r.Removed[at] && g.mayStayOn(at) {
 		e.host = at
 	}
@@ -241,9 +241,9 @@ func (g *guest) mayStayOn(host string) bool {
 	return len(g.open.Hosts) == 0 || slices.Contains(g.open.Hosts, host)
 }
 
-// withVMValues returns the guest of the last Spec with the values of its VM where that Spec stated them. A stated value may have
-// been refused or postponed, and must not become a choice when its key is removed. If that Spec is stale, the VM has all sizes.
-// open is that of the last Spec.
+// withVMValues returns the guest of the last Spec, with the values of its VM for the keys that were set in that Spec. An
+// explicit value may have been refused or postponed, and must not become an assigned value when its key is removed. If the
+// last Spec is stale, all sizes come from the VM. open lists the unset keys of the last Spec.
 func (e earlier) withVMValues(written *spec.Guest, open *spec.Open) *spec.Guest {
 	hw := e.hardware
 	if written == nil || !e.exists() || hw.GetSystemDisk() == nil || e.vm.GetHalfBuilt() {
@@ -333,7 +333,7 @@ func (g *guest) hadInterface(network string, networks int) *homelabv1.Nic {
 	return nil
 }
 
-// postponeAgents leaves out new agents while all servers are left out.
+// postponeWorkers skips new workers while all servers are skipped.
 func (r *resolver) postponeAgents() {
 	isServer := func(g *guest) bool { return g.IsServer() && !g.Standby() }
 	if r.Spec.K3s == nil || r.Spec.K3s.Existing != nil || slices.ContainsFunc(r.guests, func(g *guest) bool { return isServer(g) && !g.waits.Blocks() }) {
@@ -346,7 +346,7 @@ func (r *resolver) postponeAgents() {
 	}
 }
 
-// leaveOut keeps a new guest out of the complete Spec. For a guest that exists, it ends the resolution with the reason.
+// skipGuest omits a new guest from the complete Spec. For an existing guest, it ends the resolution with the reason.
 func (r *resolver) leaveOut(g *guest, why blocker.Reason) {
 	g.waits = why
 	if g.earlier.exists() {

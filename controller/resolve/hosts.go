@@ -16,13 +16,13 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// host is a host of the complete Spec. Want has its stated and its chosen keys.
+// host is a host of the complete Spec. Want has its explicit and its assigned keys.
 type host struct {
 	*inventory.Host
 	removed        bool
 	listed         bool           // new guests may go to it
 	whyUnavailable blocker.Reason // why it takes no guest now, although it may later
-	// gaps are the bridges and storages that could not be chosen.
+	// gaps are the bridges and storages that could not be assigned.
 	gaps   map[hostKey]gap
 	choice spec.HostChoice
 	chosen []*homelabv1.Choice
@@ -32,8 +32,8 @@ type host struct {
 // hostKey is a key below a host: {"bridges", "lan"} or {"storage", "disks"}.
 type hostKey struct{ section, name string }
 
-// gap says why a key of a host has no value. With an example, the host has several candidates. Without, it has none,
-// and ways says what helps.
+// gap says why a key of a host has no value. With an example, the host has several candidates. Otherwise it has no candidate,
+// and fixes says what helps.
 type gap struct {
 	fact, example string
 	fixes         []remediation.Way
@@ -156,7 +156,7 @@ func (r *resolver) checkAvailable(h *host) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// awaitStorages counts a host as away while a storage that its guests need may still come up after its boot.
+// awaitStorages marks a host as unavailable while a storage that its guests need may still come up after its boot.
 func (h *host) awaitStorages() {
 	if h.whyUnavailable.Blocks() || !h.JustBooted() {
 		return
@@ -173,7 +173,7 @@ func (h *host) awaitStorages() {
 	}
 }
 
-// sectionValues returns the host's values of a section, and those of them that are chosen.
+// sectionValues returns the host's values of a section, and those of them that are assigned.
 func (h *host) sectionValues(section string) (all, chosen map[string]string) {
 	if section == "bridges" {
 		return h.Want.Bridges, h.choice.Bridges

@@ -43,7 +43,7 @@ func newFreshFleet(t tester, memory ...int64) *fleet {
 	return f
 }
 
-// planOf plans a complete Spec as the controller would, with the probes of its stated addresses.
+// planOf plans a complete Spec as the controller would, with the probes of its explicit addresses.
 func (f *fleet) planOf(sp *spec.Spec, r resolve.Result, op *assess.Operation) *homelabv1.Plan {
 	seen := assess.Observed{Hosts: f.input(sp).Hosts}
 	want := f.Desired()

@@ -80,7 +80,7 @@ func (r *resolver) askAboutRemovedNetworks() {
 	}
 }
 
-// keepsAddresses reports whether a guest has a fixed address in a network without stating it. It needs its gateway then.
+// keepsAddresses reports whether a guest has a fixed address in a network that is not set in the Spec. The network then needs its gateway.
 func (r *resolver) keepsAddresses(n *spec.Network) bool {
 	return slices.ContainsFunc(r.guests, func(g *guest) bool {
 		a, err := netip.ParsePrefix(g.hadInterface(n.Name, len(r.networks)).GetAddress())
@@ -97,8 +97,8 @@ func addressStrings(addresses []netip.Addr) []string {
 	return all
 }
 
-// keepNetwork gives a network the values that it had, unless its own keys put it elsewhere. It reports whether that
-// settles it: a gateway that it lacks stays away once a guest has a fixed address there.
+// keepNetwork gives a network its previous values, unless its own keys put it elsewhere. It reports whether the network is
+// then complete. A missing gateway is not added once a guest has a fixed address in the network.
 func (r *resolver) keepNetwork(n *spec.Network) (settled bool) {
 	same := func(subnet netip.Prefix, vlan int) bool {
 		return vlan == n.VLAN && cmp.Or(n.Subnet, subnet) == subnet && r.open.Ranges[n.Name].Within(subnet)
@@ -250,7 +250,7 @@ func tooOld(h *host) string {
 	return "the host agent of " + h.Name + " is too old to report its networks"
 }
 
-// upgradeAgent names the host, because a refusal may be about several.
+// upgradeAgentFix returns the fix that upgrades the host agent. The fix names the host, because a refusal may be about several hosts.
 func (h *host) upgradeAgent() remediation.Way {
 	return remediation.UpgradeHosts.To("to upgrade "+h.Name, h.Name)
 }

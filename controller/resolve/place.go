@@ -13,12 +13,12 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// load is what the guests of the Spec take of a host.
+// load is what the guests of the Spec use on a host.
 type load struct {
 	used       bool     // a guest of the complete Spec is on it
 	had        []*guest // the guests whose VMs are there
 	servers    int
-	members    int               // of the count that is being placed
+	members    int               // its guests of the count that is being placed
 	entries    map[string]int    // its guests, by the name of their count
 	images     map[string]int    // its guests, by the name of their image
 	unpromised int64             // memory, in bytes
@@ -199,7 +199,7 @@ func (r *resolver) whyThere(g *guest, h *host) string {
 	return strings.Join(why, ", ")
 }
 
-// fitsNowhere says what each host lacks. It is a refusal unless a host is only away.
+// explainNoHostFits says what each host lacks. The result is a refusal unless a host is only temporarily unavailable.
 func (r *resolver) fitsNowhere(g *guest) blocker.Reason {
 	const most = 10
 	kind := homelabv1.NoteKind_NOTE_KIND_REFUSED
@@ -260,7 +260,7 @@ func (r *resolver) unlistedHostsFor(g *guest) (names []string) {
 	return names
 }
 
-// placeOnHost places a guest on a host, and takes what it needs there.
+// placeOnHost places a guest on a host, and reserves what the guest needs there.
 func (r *resolver) placeOnHost(g *guest, h *host) {
 	if g.Host == "" {
 		g.choice.Host = h.Name
@@ -291,7 +291,7 @@ func (r *resolver) placeOnHost(g *guest, h *host) {
 	h.unpromised = r.account.Uncommitted(h.Host)
 }
 
-// fillGaps asks for the bridges and storages that a guest needs on its host, and that could not be chosen. It reports
+// fillGaps asks for the bridges and storages that a guest needs on its host, and that could not be assigned. It reports
 // whether the guest stays in the Spec.
 func (r *resolver) fillGaps(g *guest, h *host) bool {
 	r.keepDataStorages(h, g)

@@ -65,7 +65,7 @@ func (l *life) edit(t *rapid.T) {
 	}
 }
 
-// check compares every guest that has a VM with its earlier self, and with the others.
+// check compares every guest that has a VM with its earlier values, and with the other guests.
 func (l *life) check(t *rapid.T) {
 	now := map[string]string{}
 	owners := map[string]string{}

@@ -20,7 +20,7 @@ type question struct {
 
 // Questions are the choices that a person must make.
 type Questions struct {
-	// Ways are the ways out that String words.
+	// Fixes are the fixes that String mentions.
 	Ways []remediation.Way
 
 	spec  *spec.Spec
@@ -32,7 +32,7 @@ func (r *resolver) addQuestion(fact, example string, path ...string) {
 	r.result.Questions.add(question{fact, path, example})
 }
 
-// adviseFix returns the words of a way out in a question, and keeps its value.
+// adviseFix records a fix, and returns its text for a question.
 func (r *resolver) adviseFix(way remediation.Way) string {
 	r.result.Questions.Ways = append(r.result.Questions.Ways, way)
 	return way.String()

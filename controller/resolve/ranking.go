@@ -16,7 +16,7 @@ type ranking struct {
 	server bool
 }
 
-// compare prefers the host with fewer servers, then with fewer members of the count, then with more memory that no guest may take.
+// compare prefers the host with fewer servers, then with fewer guests of the same count, then with more uncommitted memory.
 func (k *ranking) compare(a, b *host) int {
 	switch {
 	case k.server && a.servers != b.servers:

@@ -31,29 +31,29 @@ type Input struct {
 	Spec *spec.Spec
 	// Last is the complete Spec that was applied last. It is nil if there is none, or if Spec replaces it with other guests.
 	Last *spec.Spec
-	// Written is Last as it was written. It shows which values were stated, and which were chosen.
+	// Written is Last as the user wrote it. It shows which values were explicit, and which were assigned automatically.
 	Written  *spec.Spec
 	Records  map[string]records.Guest
 	Images   map[string]records.Image
 	Others   []assess.OtherSpec
 	OfOthers map[string]bool               // the guests of Specs with other names
 	Hosts    map[string]inventory.Observed // all hosts of the fleet
-	Removed  map[string]bool               // the hosts that a person removed for good
+	Removed  map[string]bool               // the hosts that a person removed permanently
 	Drained  map[string]records.Drain
 	// VerifyMark checks that a VM is the guest that its mark names.
 	VerifyMark func(vm *homelabv1.VirtualMachine, guest string) inventory.Ownership
 	SSHKeys    []string // of the person who applies the Spec
-	Reserved   []string // the addresses of the agents, and those that other Specs share among their servers
+	Reserved   []string // the addresses of the host agents, and the virtual IPs of other Specs
 	Now        time.Time
 	Answers
 }
 
-// Needs is what the caller must find out before the choices hold.
+// Needs is what the caller must find out before the choices are final.
 type Needs struct {
 	Channel k3s.Channel // the channel whose release is needed, or empty
 	Probes  []Probe
-	// Inside is true if the caller must look into the guests. It completes the Spec with the choices so far for that, once
-	// nothing else is needed.
+	// GuestProbes is true if the caller must probe the guests. Once nothing else is needed, the caller completes the Spec with the
+	// choices so far, and probes the guests of that Spec.
 	Inside bool
 }
 
@@ -75,7 +75,7 @@ type Answers struct {
 
 // GuestFacts is what the guests themselves show.
 type GuestFacts struct {
-	K3sVersion string                   // the highest of the members; empty if none shows one
+	K3sVersion string                   // the highest version of the nodes; empty if no node reports one
 	Mounts     map[string]assess.Mounts // by guest, for those whose /etc/fstab was read
 }
 
@@ -83,7 +83,7 @@ type GuestFacts struct {
 type Result struct {
 	Choices   *spec.Choices
 	New       []*homelabv1.Choice // the choices that are made now, for the plan
-	Notes     []*homelabv1.Note   // above all the guests that have no place yet
+	Notes     []*homelabv1.Note   // mainly about the guests that have no host yet
 	Surplus   map[string]string   // our guests beyond their count, with the reason
 	Needs     Needs
 	Questions Questions
@@ -103,12 +103,12 @@ type resolver struct {
 	hostsBy          map[string]*host
 	networks         map[string]*spec.Network
 	networkNames     []string          // sorted
-	guests           []*guest          // see inOrder
+	guests           []*guest          // see sortedGuests
 	retainedDiskHost map[string]string // the host with a guest's old system disk
 	account          *capacity.Account
 	files            map[string]*assess.ImageChoice // by the name of the image
 	misfits          []*guest                       // the new guests that fit on no host
-	trial            bool                           // it only tries other numbers
+	trial            bool                           // the resolver only tests smaller sizes
 	result           Result
 }
 
@@ -193,7 +193,7 @@ func newChoice(section, name, key, value, reason string) *homelabv1.Choice {
 	return &homelabv1.Choice{Section: section, Name: name, Key: key, Value: value, Reason: reason}
 }
 
-// findSurplus finds our guests that have the name, or the old name, of a count's member, and a number beyond it.
+// findSurplus finds our guests that have the name, or the old name, of a count's guest, and a number above the count.
 func (r *resolver) findSurplus() {
 	renamed := map[string]bool{}
 	for _, g := range r.Spec.Guests {
@@ -215,7 +215,7 @@ func (r *resolver) findSurplus() {
 	}
 }
 
-// chooseVMIDs takes the first range with room for the guests, and for the VMs that keep their disks.
+// chooseVMIDs takes the first range with room for the guests, and for the VMs that retain their disks.
 func (r *resolver) chooseVMIDs() {
 	if !r.open.VMIDs {
 		return
@@ -263,7 +263,7 @@ func (r *resolver) chooseVersion() {
 	}
 }
 
-// keepVersion keeps the version of the last Spec, unless that is stale, and the members have another one.
+// keepVersion keeps the version of the last Spec, unless that Spec is stale and the nodes run another version.
 func (r *resolver) keepVersion(last string) {
 	r.result.Choices.K3sVersion = last
 	stale := slices.ContainsFunc(r.guests, func(g *guest) bool { return g.earlier.stale && g.IsK3sNode() })
@@ -276,7 +276,7 @@ func (r *resolver) keepVersion(last string) {
 	}
 }
 
-// requireGuestProbes reports whether the caller has looked into the guests, and otherwise asks for that.
+// requireGuestProbes reports whether the caller has probed the guests, and otherwise requests the probes.
 func (r *resolver) requireGuestProbes() bool {
 	r.result.Needs.Inside = r.Inside == nil
 	return r.Inside != nil

@@ -12,7 +12,7 @@ import (
 )
 
 // chooseSettings fills in the keys of guests that do not depend on their hosts. A new guest gets the image and the SSH keys
-// that were chosen for the others.
+// that were assigned to the others.
 func (r *resolver) chooseSettings() {
 	var image string
 	var keys []string
@@ -99,7 +99,7 @@ func (r *resolver) hadImage(g *guest) string {
 	return name
 }
 
-// imageOnHost returns the only disk image on a VM's host that may have been chosen for it, or "". The VM itself does not
+// imageOnHost returns the only disk image on a VM's host that may have been assigned to it, or "". The VM itself does not
 // name its image.
 func (r *resolver) imageOnHost(g *guest) (name string) {
 	for _, file := range r.hostsBy[g.earlier.vmHost].Obs.GetImages() {
@@ -116,7 +116,7 @@ func (r *resolver) imageOnHost(g *guest) (name string) {
 	return name
 }
 
-// chooseImage gives a guest its image and its user. usual is the image that was chosen for other guests, or "".
+// chooseImage gives a guest its image and its user. usual is the image that was assigned to other guests, or "".
 func (r *resolver) chooseImage(g *guest, usual string) {
 	had := r.hadImage(g)
 	if g.Image == "" {

@@ -58,7 +58,7 @@ func (r *resolver) chooseSlots(g *guest) {
 
 	doubtful := g.earlier.stale || (len(open) > 0 && len(unknown) > 0)
 	if doubtful && g.earlier.vm.GetPower() == homelabv1.Power_POWER_RUNNING && !r.requireGuestProbes() {
-		// Any slots will do for the look, and it may answer the question.
+		// The guest probe works with any slots, and may answer the question.
 		had = nil
 		retained = nil
 		unknown = nil

@@ -62,7 +62,7 @@ func (r *resolver) adviseMisfits() {
 	}
 }
 
-// editFix returns the way of writing the tried value into the Spec.
+// editFix returns the fix that writes the tried value into the Spec.
 func (n number) editFix() remediation.Way {
 	key := "guests." + n.entry + "." + string(n.key)
 	value := strconv.FormatInt(n.tried, 10)
@@ -95,7 +95,7 @@ func (r *resolver) leastNumbers() []number {
 			count.step = 2
 		}
 		switch whole := members == max(r.open.Counts[entry], 1); {
-		case !whole: // its members have different roles
+		case !whole: // the entry's guests have different roles
 			continue
 		case first.IsServer() && len(r.hosts) < members:
 			crowded = append(crowded, count)

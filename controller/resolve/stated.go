@@ -9,8 +9,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// StatedProbes returns the probes for the addresses that a complete Spec states, and uses for the first time. chosen holds
-// the choices that completed it, or is nil. Resolve has those addresses probed.
+// ExplicitAddressProbes returns the probes for the addresses that are set in a complete Spec, and used for the first time.
+// chosen holds the choices that completed the Spec, or is nil. Resolve requests the probes for the assigned addresses.
 func StatedProbes(sp *spec.Spec, chosen *spec.Choices, guests map[string]records.Guest) (probes []Probe) {
 	places := map[[2]string]int{} // in probes, by host and network
 	add := func(host, network string, a netip.Addr) {

@@ -45,7 +45,7 @@ func (r *resolver) chooseStorages(h *host) {
 	}
 }
 
-// chooseStorage is choose, but waits for an only candidate that is off.
+// chooseStorage is chooseOnlyCandidate, but waits if the only candidate is inactive.
 func (h *host) chooseStorage(key hostKey, candidates []*homelabv1.Storage, what string, none gap) {
 	var names []string
 	for _, s := range candidates {

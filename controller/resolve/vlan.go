@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// chooseVLAN returns the tag for a network that states none, or 0. A network has a tag if all hosts that have an address
-// in it have that address in a VLAN.
+// chooseVLAN returns the tag for a network that has none in the Spec, or 0. A network has a tag if all hosts that have an
+// address in the network have that address in a VLAN.
 func (r *resolver) chooseVLAN(n *spec.Network) int {
 	if n.VLAN != 0 {
 		return 0
@@ -49,7 +49,7 @@ func (r *resolver) chooseVLAN(n *spec.Network) int {
 	return first.vlan
 }
 
-// currentVLAN returns the tag that was chosen for a network, or 0 if a guest has an untagged interface there.
+// currentVLAN returns the tag that was assigned to a network, or 0 if a guest has an untagged interface there.
 func (r *resolver) currentVLAN(n *spec.Network) (tag int, kept bool) {
 	same := func(subnet netip.Prefix) bool {
 		return cmp.Or(n.Subnet, subnet) == subnet && r.open.Ranges[n.Name].Within(subnet)
@@ -70,7 +70,7 @@ func (r *resolver) currentVLAN(n *spec.Network) (tag int, kept bool) {
 	})
 }
 
-// explicitVLAN returns the tag that the last Spec stated for a network, or 0.
+// explicitVLAN returns the tag that was set for a network in the last Spec, or 0.
 func (r *resolver) explicitVLAN(network string) int {
 	return cmp.Or(r.Written.Networks[network], &spec.Network{}).VLAN
 }

@@ -17,7 +17,7 @@ type UsedAddresses struct {
 	Why    string // why k3s needs another address; empty if it does not
 }
 
-// findUsedAddresses sets Uses of all guests. Agents come last, because they depend on the servers' addresses.
+// findUsedAddresses sets Uses of all guests. Workers come last, because they depend on the servers' addresses.
 func findUsedAddresses(st *State) {
 	for _, agents := range []bool{false, true} {
 		for _, g := range st.Guests {

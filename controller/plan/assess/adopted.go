@@ -100,7 +100,7 @@ func (dr Drift) skippedSystemDiskChanges() []blocker.Reason {
 	return all
 }
 
-// changedSinceAdoption names the settings that the Spec has changed since the adoption, and that apply leaves out:
+// changedSinceAdoption names the settings that the Spec has changed since the adoption, and that apply skips:
 // those of the VM that are not in the guest's own entry, and those inside the guest.
 func (dr Drift) changedSinceAdoption(want *spec.Guest) (inVM, inGuest []string) {
 	then := dr.g.Record.AtAdoption

@@ -12,11 +12,12 @@ import (
 const (
 	// StartGrace is how long after its boot a host gets to start VMs by itself, apart from their delays.
 	StartGrace = 5 * time.Minute
-	// timePerStart is added for each, because Proxmox starts them one after the other.
+	// timePerStart is added for each VM, because Proxmox starts the VMs one after the other.
 	timePerStart = 10 * time.Second
 )
 
-// ToAwait returns what runs on a host, and what only Proxmox brings back after a reboot. Its drain has the other guests.
+// InstancesToAwait returns the running VMs and containers of a host that only Proxmox starts again after a reboot. The record
+// of the host's drain lists the other guests.
 func (st *State) ToAwait(host string) (all []records.Awaited) {
 	h := st.Fleet.Hosts[host]
 	if h == nil || h.Obs.GetBootId() == "" {
@@ -48,14 +49,15 @@ func (st *State) ToAwait(host string) (all []records.Awaited) {
 	return all
 }
 
-// ReturnStatus says how far something that is awaited has come. The zero value says that nothing is left to wait for.
+// ReturnStatus is the progress of an awaited VM or container. The zero value means that the wait is over.
 type ReturnStatus struct {
-	// Missing is true if it is not seen to run. Otherwise Delay is the rest of its start delay.
+	// Missing is true if the instance is not seen to run. Otherwise Delay is the rest of its start delay.
 	Missing bool
 	Delay   time.Duration
 }
 
-// ReturnOf looks for something that ran on a host in all of that PVE cluster, because HA may have moved it.
+// ReturnStatusOf returns the status of a VM or container that ran on a host. It searches the whole PVE cluster, because HA may
+// have moved the instance.
 func (st *State) ReturnOf(host string, a records.Awaited) ReturnStatus {
 	h := st.Fleet.Hosts[host]
 	if h == nil || h.Obs == nil {
@@ -81,7 +83,8 @@ func returnStatusOf(vm *homelabv1.VirtualMachine, up time.Duration, now time.Tim
 	return ReturnStatus{Delay: min(up, max(0, left))}
 }
 
-// withoutReturned forgets what a host's record awaits, once all of it runs at the same time, or if its drain has ended without a boot.
+// withoutReturned clears the awaited instances in a host's record once they all run at the same time, or if the host's drain
+// has ended without a boot.
 func withoutReturned(st *State, host string, m records.Maintenance) records.Maintenance {
 	h := st.Fleet.Hosts[host]
 	_, drained := st.Desired.Drained[host]

@@ -8,7 +8,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Block is an update that a machine has not come back from.
+// BlockedUpdate holds the package versions of an update from which a machine has not come back.
 type Block struct {
 	By     records.Machine
 	Update records.PackageSet
@@ -42,7 +42,7 @@ func isCheckedFirst(st *State, machine records.Machine) bool {
 	return g.Condition.Health == Healthy && g.Record.AwaitsVerify(g.Want)
 }
 
-// AfterBoot returns what a machine has installed, and runs only after its next boot.
+// PackagesAwaitingBoot returns the packages that a machine has installed, and that take effect only at its next boot.
 func (st *State) AfterBoot(machine records.Machine, pk *homelabv1.Packages) records.PackageSet {
 	if m := st.Maintenance(machine); m.State == records.Installed {
 		return m.Trial.And(records.AtNextBoot(pk))

@@ -42,8 +42,8 @@ func claimCapacity(st *State, vmids *VMIDPool) *Capacity {
 
 const lastClaimOrder = 2
 
-// claimOrder orders the claims, so that the names of guests that all fit do not matter. A standby takes no memory, and comes
-// first. A share is of what the others leave.
+// reservationOrder orders the reservations, so that the guests' names do not matter if all guests fit. A standby needs no
+// memory, and comes first. A percentage of memory refers to what the other guests leave.
 func claimOrder(g *Guest) int {
 	switch {
 	case g.Want.Memory.Percent > 0 && g.Record.MemoryBytes == 0:
@@ -98,8 +98,8 @@ func (cp *Capacity) reserveForGuest(g *Guest) {
 	cp.reserveMemory(g, memory)
 }
 
-// checkNewVM adds what the host lacks to create the guest, and returns the guest's memory in bytes. freed is the room
-// that its old VM gives up.
+// checkNewVM adds what the host lacks to create the guest, and returns the guest's memory in bytes. freed is the space
+// that its old VM frees.
 func (cp *Capacity) checkNewVM(g *Guest, freed capacity.StorageBytes, f *blocker.Reasons) int64 {
 	CheckBridges(cp.st, g, f)
 	CheckDevices(cp.st, g, f)
@@ -132,7 +132,7 @@ func (cp *Capacity) ReserveRecreation(g *Guest, memory int64) {
 	}
 }
 
-// CheckMigration adds what the two hosts lack for a guest's route.
+// CheckMigration adds what the two hosts lack for a guest's migration.
 func (cp *Capacity) CheckMigration(r *Migration, f *blocker.Reasons) {
 	g := r.g
 	next := cp.st.AtTarget(r.g)

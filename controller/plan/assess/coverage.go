@@ -54,7 +54,7 @@ func judgeVolumes(st *State) (all []*homelabv1.VolumeStatus) {
 	return all
 }
 
-// hasLostVM reports whether the guest's VM is gone, or was given up with its host.
+// hasLostVM reports whether the guest's VM is gone, or is on a removed host.
 func (g *Guest) hasLostVM() bool { return g.Situation == Absent || (g.Host != nil && g.Host.Removed) }
 
 // hasLostDisk reports whether the disk of a slot is neither in the guest's VM, nor detached, nor in a placeholder VM.

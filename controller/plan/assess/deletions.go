@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 )
 
-// Deletes reports whether the request deletes a guest for good, one by one. An apply does that only with dropped
+// Deletes reports whether the request deletes a guest permanently, one by one. An apply does that only with dropped
 // guests of this Spec that wait for no new name.
 func (st *State) Deletes(name string) bool {
 	if op := st.Desired.Operation; op != nil {

@@ -77,7 +77,7 @@ func (ds Disks) Data() []string {
 	return slices.DeleteFunc(slices.Compact(slots), func(slot string) bool { return ds.ForeignAt(slot) != nil })
 }
 
-// Has reports whether the VM has a disk of its own in a slot.
+// Has reports whether the VM owns a disk in a slot.
 func (ds Disks) Has(slot string) bool {
 	return DiskIn(ds.g.VM.GetDisks(), slot) && ds.ForeignAt(slot) == nil
 }

@@ -60,7 +60,7 @@ func (dr Drift) revertibleSettings() map[string]bool {
 	return groups
 }
 
-// settingGroup returns the name that change.OfSpec has for the Proxmox key of a change.
+// settingGroup returns the name that change.SettingOfProxmoxKey has for the Proxmox key of a change.
 func settingGroup(c *homelabv1.Change) string {
 	parsed := setting.Parse(c)
 	if parsed.Is(setting.Options, setting.Pool) {

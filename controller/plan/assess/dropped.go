@@ -125,8 +125,8 @@ func (st *State) WhyDropped(name string) blocker.Reason {
 		remediation.Delete.To("to delete it", name), remediation.Edit("guests", "", `if you only renamed it, add "was: `+name+`" to the new guest before that gets a VM`))
 }
 
-// Dropped says of each of our guests that the Spec no longer names why it is still there. That includes those that wait for
-// their new name.
+// Dropped returns, for each guest of ours that the Spec no longer names, why the guest still exists. That includes guests that
+// await a rename.
 func (st *State) Dropped() map[string]string {
 	reasons := map[string]string{}
 	for name := range st.DroppedHosts() {
@@ -163,7 +163,7 @@ func addressesOfDropped(st *State) map[string]string {
 	return at
 }
 
-// LeftBehind returns the VMs that still keep disks of a guest under the name in its key "was". It omits a placeholder VM whose
+// LeftBehind returns the VMs that still retain disks of a guest under the name in its key "was". It omits a placeholder VM whose
 // disks would compete with those that the guest has by now.
 func (st *State) LeftBehind(g *Guest) (kept []KeptDisk, placeholders []inventory.Place) {
 	was := g.Want.Was

@@ -22,7 +22,7 @@ type Finding struct {
 	Guest string
 	Name  string // of the Node or etcd member
 	Text  string
-	Ways  []remediation.Way // those that Text words
+	Ways  []remediation.Way // the fixes that Text mentions
 	Bad   bool              // more than a warning
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// An address is checked before its first use, and not later: a stranger that takes it must not stop the repair of a guest.
+// An address is checked only before its first use. Another machine that takes the address later must not block the repair of a guest.
 
 // NewAddress reports whether an interface has a fixed address that its guest has not had so far.
 func NewAddress(g *spec.Guest, nic int, rec *records.Guest) bool {

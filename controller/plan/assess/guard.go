@@ -18,7 +18,7 @@ func (st *State) Guard(host string, vm *homelabv1.VirtualMachine) blocker.Reason
 	return LockOrTask(vm, vm.GetTasks())
 }
 
-// Protection refuses a VM that a person has put out of our reach. vm is nil if only its VMID is taken.
+// CheckProtection refuses a VM that a user has protected from changes by homelab. vm is nil if only its VMID is in use.
 func (st *State) Protection(host string, vmid int32, vm *homelabv1.VirtualMachine) blocker.Reason {
 	keepsVM := st.Desired.Operation.Is(OpStop, OpStart, OpRestart, OpDrain, OpUndrain, OpUpdate, OpDownload, OpHostTurn, OpGate)
 	if vm.GetHaIgnored() && !keepsVM {
@@ -28,7 +28,7 @@ func (st *State) Protection(host string, vmid int32, vm *homelabv1.VirtualMachin
 	return st.PowerProtection(host, vmid, vm)
 }
 
-// PowerProtection is Protection for a start or a stop. For those, Proxmox treats a VM that HA ignores like any other.
+// CheckPowerProtection is CheckProtection for a start or a stop. For those, Proxmox treats a VM that HA ignores like any other VM.
 func (st *State) PowerProtection(host string, vmid int32, vm *homelabv1.VirtualMachine) blocker.Reason {
 	switch {
 	case st.Protected(vmid):
@@ -41,7 +41,7 @@ func (st *State) PowerProtection(host string, vmid int32, vm *homelabv1.VirtualM
 	return blocker.Reason{}
 }
 
-// LockOrTask returns the lock of a VM, or else the first of its tasks that count.
+// CheckLockAndTasks returns a reason that names the VM's lock, or else the first of the given tasks.
 func LockOrTask(vm *homelabv1.VirtualMachine, tasks []string) blocker.Reason {
 	if lock := vm.GetLock(); lock != "" {
 		return blocker.Busy(fmt.Sprintf("VM %d is locked (%s)", vm.GetVmid(), lock))
@@ -61,7 +61,7 @@ func TasksBesidesStart(vm *homelabv1.VirtualMachine) []string {
 	return slices.DeleteFunc(slices.Clone(vm.GetTasks()), func(task string) bool { return strings.Contains(task, ":qmstart:") })
 }
 
-// GuardRollBack is Guard for what an interrupted creation or destruction has left. Its lock is our own.
+// CheckRollback is CheckVMChange for the VM that an interrupted creation or destruction has left. That VM's lock is our own.
 func (st *State) GuardRollBack(open *Intent) blocker.Reason {
 	vmid := open.Intent.GetIdentity().GetVmid()
 	vm := open.Host.VMs[vmid]

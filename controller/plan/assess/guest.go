@@ -32,7 +32,7 @@ type Guest struct {
 	Blocked   blocker.Reason            // why nothing can be done in this situation
 	VM        *homelabv1.VirtualMachine // nil unless our VM was seen on Host
 	Owner     inventory.Ownership
-	Look      *homelabv1.GuestLook // nil unless the agent looked into the guest
+	Look      *homelabv1.GuestLook // nil unless the host agent probed the guest
 	Abandoned *Intent              // an interrupted creation that must be rolled back first
 	Lost      *LostVM              // its last VM, if that is on a removed host where the Spec no longer wants it
 	Condition Condition

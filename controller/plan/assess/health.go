@@ -46,7 +46,7 @@ type Condition struct {
 	// Doubted is true if the guest showed a fault when it was last checked, and could not be checked now.
 	Doubted bool
 
-	parts symptomText // of Reason, if that names a symptom
+	parts symptomText // the parts of Reason, if Reason names a symptom
 }
 
 // OfK3s reports whether the guest runs and only its k3s is unhealthy.
@@ -128,7 +128,7 @@ func judgeHealth(st *State, g *Guest) Condition {
 	return judgeNode(st, g, seen)
 }
 
-// hadFault reports whether a running guest last showed one of the signals that could not be checked now, and has no boot to excuse it.
+// hadFault reports whether a running guest last showed one of the signals that could not be checked now, and no boot explains the signal.
 func hadFault(st *State, g *Guest, blind []Signal) bool {
 	if why, _ := bootGrace(st, g); why != "" || g.VM.GetPower() != homelabv1.Power_POWER_RUNNING || !slices.Contains(blind, SignalSilent) {
 		return false
@@ -154,14 +154,15 @@ func bootGrace(st *State, g *Guest) (why string, until time.Time) {
 	return "", time.Time{}
 }
 
-// failedAfterBoot reports whether only its host's recent boot excuses a guest that was healthy after that boot.
+// failedAfterBoot reports whether a guest counts as booting only because its host booted recently, although it was healthy
+// after that boot.
 func failedAfterBoot(st *State, g *Guest) bool {
 	o := g.Host.Obs
 	boot := st.Now.Add(-time.Duration(o.GetUptimeSeconds()) * time.Second)
 	return g.wasHealthyAfter(g.lastStart(boot)) && !fact.IsYes(o.GetShuttingDown()) && len(g.VM.GetTasks()) == 0
 }
 
-// bootTimeout returns how long the guest may take to boot. Its agent may add time to the Spec's limit.
+// bootTimeout returns how long the guest may take to boot. The host agent may extend the Spec's timeout.
 func (g *Guest) bootTimeout() time.Duration {
 	return g.Want.Timeouts.Boot + g.Look.GetExtraBootTime().AsDuration()
 }

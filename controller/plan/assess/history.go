@@ -21,7 +21,7 @@ type Symptom struct {
 	parts symptomText // of Text; not stored
 }
 
-// History holds the latest symptom of each signal of one guest. SignalWell stays when other signals
+// History holds the latest symptom of each signal of one guest. SignalHealthy stays when other signals
 // appear, so its Last is the time at which the guest was last healthy.
 type History []Symptom
 

@@ -30,7 +30,7 @@ func (h HolderState) Disks() []*homelabv1.Disk {
 }
 
 // findPlaceholder sets the guest's placeholder VM: the VM seen on its host, or else the recorded one. Placeholder VMs stay behind
-// when a guest moves or is renamed; those become OtherHolders.
+// when a guest moves or is renamed; those become OtherPlaceholders.
 func findPlaceholder(st *State, g *Guest) {
 	g.Holder = g.Record.Holder
 	for _, p := range st.Fleet.Used[g.Holder.VMID] {
@@ -68,8 +68,8 @@ func (st *State) Holders() []HolderState {
 	return all
 }
 
-// Stranded reports whether a VM that keeps disks is empty, while a volume of its VMID is in no VM. That may be a disk
-// whose move was interrupted, and of which the host's agent has no record.
+// HasStrandedVolume reports whether a VM that retains disks is empty, while a volume with its VMID is attached to no VM. The
+// volume may be a disk whose move was interrupted, and of which the host agent has no record.
 func (st *State) Stranded(host string, vm *homelabv1.VirtualMachine) bool {
 	return len(vm.GetVolumes())+len(vm.GetDisks()) == 0 && slices.Contains(st.Fleet.Hosts[host].Obs.GetLeftoverVmids(), vm.GetVmid())
 }

@@ -60,8 +60,8 @@ func imagesOf(st *State) *Images {
 	return im
 }
 
-// currentBuild returns what an image's name stands for. disk is that of its template, or nil. A checksum in the Spec
-// holds the name to its build.
+// currentBuild returns the build that an image's name refers to. disk is the disk of the image's template, or nil. A checksum
+// in the Spec pins the name to one build.
 func currentBuild(i *spec.Image, present records.Image, disk *homelabv1.TemplateDisk) *ImageChoice {
 	stated := i.SHA256 != "" || i.SHA512 != ""
 	if disk == nil || stated || present.Build == disk.GetBuild() {
@@ -70,7 +70,7 @@ func currentBuild(i *spec.Image, present records.Image, disk *homelabv1.Template
 	return &ImageChoice{Entry: i, Image: records.Image{VirtualBytes: disk.GetSizeBytes()}, Rebuilt: present.Build != ""}
 }
 
-// Rebuilt reports whether an image's template is another one than the one that was last copied.
+// Rebuilt reports whether an image's template has been rebuilt since it was last copied.
 func (im *Images) Rebuilt(i *spec.Image) bool { return im.current[i.Name].Rebuilt }
 
 // isOnNoHost reports whether it is certain that no host has a build, as a file or as a template.
@@ -108,7 +108,7 @@ func (d Desired) Present(i *spec.Image) records.Image {
 	return records.Image{SHA512: i.SHA512}
 }
 
-// Current is like Want.Present, but has no digest while a rebuilt template is still to be copied.
+// Current is like Desired.CurrentImage, but has no digest while a rebuilt template is still to be copied.
 func (im *Images) Current(i *spec.Image) records.Image { return im.current[i.Name].Image }
 
 // ImageChoice is the image that a guest is to be created from.

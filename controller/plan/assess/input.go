@@ -13,7 +13,7 @@ import (
 // Desired holds what people ask for, and the records of earlier runs.
 type Desired struct {
 	Spec *spec.Spec
-	// Last is the version of it that was applied last, or nil.
+	// Last is the version of the Spec that was applied last, or nil.
 	Last *spec.Spec
 	// SpecDigest identifies the Spec in the plan's digest. If it is empty, the planner computes it.
 	SpecDigest string
@@ -21,7 +21,7 @@ type Desired struct {
 	Guests     map[string]records.Guest // by name, including guests that left the Spec
 	// OfOthers are the guests that may belong to other Specs. No plan changes them, or their disks.
 	OfOthers map[string]bool
-	// Ownerless are those of them that a deletion of all leaves out, because no record names their Spec.
+	// Ownerless are the GuestsOfOtherSpecs that a deletion of all guests skips, because no record names their Spec.
 	Ownerless []string
 	// Others are the stored Specs beside this one.
 	Others []OtherSpec
@@ -46,15 +46,15 @@ type Desired struct {
 	Drained map[string]records.Drain
 	// Maintenance has the outcome of the last update or reboot of each machine, in all Specs.
 	Maintenance map[records.Machine]records.Maintenance
-	// Removed are the hosts that a person removed for good, whether or not the Spec names them.
+	// Removed are the hosts that a person removed permanently, whether or not the Spec names them.
 	Removed map[string]bool
 	// Replaced are the VMs on such hosts that have replacement VMs, by uuid.
 	Replaced map[string]records.ReplacedVM
-	// History is the result of the last State.Track.
+	// History is the last result of State.UpdatedHistories.
 	History map[string]History
 	// Destroy are the guests whose destruction a person confirmed by name.
 	Destroy map[string]bool
-	// IgnoreBudgets are the guests that may lose their disk although pods stay on their Nodes.
+	// IgnoreBudgets are the guests that may lose their disk although pods cannot be evicted from their Nodes.
 	IgnoreBudgets map[string]bool
 	// TakeOver names the guests, or the Spec, whose k3s installations a person lets homelab take over.
 	TakeOver []string

@@ -28,7 +28,7 @@ func (dr Drift) K3s() []*homelabv1.Change {
 	if v := node.GetVersion(); v != "" && v != dr.st.Spec.K3s.Version {
 		all = append(all, &homelabv1.Change{Setting: string(setting.K3sVersion), From: v, To: dr.st.Spec.K3s.Version, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S})
 	}
-	// An unhealthy agent would not start with a token that its servers do not accept yet.
+	// An unhealthy worker would not start with a token that its servers do not accept yet.
 	if dr.st.OldToken(dr.g) && (dr.g.Want.IsServer() || !dr.st.Cluster.Rotated || !dr.g.Condition.OfK3s()) {
 		all = append(all, &homelabv1.Change{Setting: string(setting.K3sToken), Cost: homelabv1.ChangeCost_CHANGE_COST_K3S})
 	}
@@ -133,8 +133,8 @@ func (dr Drift) Critical(member *spec.Member) (differ []k3s.Setting, known bool)
 	return differ, text != "" && dr.st.k3sSettings.Of(text) != nil && s.HoldsCluster() && mayHaveJoined
 }
 
-// SharedDiffer is Critical for the settings of any server. A foreign server does not follow the Spec, so the packaged
-// components that it disables count too.
+// DiffSharedSettings is CriticalSettings for the settings of any server. A foreign server does not follow the Spec, so the
+// packaged components that it disables count too.
 func (st *State) SharedDiffer(settings string, member *spec.Member, foreign bool) []k3s.Setting {
 	have := st.k3sSettings.Of(settings)
 	want := k3s.Comparable(st.Spec.K3s.ConfigOf(member))

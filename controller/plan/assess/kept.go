@@ -25,7 +25,7 @@ import (
 // KeptDisk is an earlier system disk of a guest.
 type KeptDisk struct {
 	mark.Kept
-	inventory.Place // the VM that keeps it
+	inventory.Place // the VM that retains the disk
 }
 
 func retainedDisks(st *State) (all []KeptDisk) {
@@ -85,8 +85,8 @@ func (st *State) KeptDisks() []*homelabv1.KeptDisk {
 	return all
 }
 
-// DiskForUndo returns the system disk that an undo gives back, or nil. That is the newest retained disk, except
-// for the one that an interrupted undo has just put away.
+// DiskForUndo returns the system disk that an undo restores, or nil. That is the newest retained disk, except for the disk
+// that an interrupted undo has just detached.
 func (st *State) DiskForUndo(g *Guest) *KeptDisk {
 	all := slices.DeleteFunc(st.KeptOf(g.Name), func(k KeptDisk) bool { return !DiskIn(k.VM.GetDisks(), diskslot.System) })
 	undoBegun := g.VM != nil && !g.Record.Recreating && !DiskIn(g.VM.GetDisks(), diskslot.System)
@@ -154,7 +154,8 @@ func (st *State) HoldOn(k KeptDisk) (claims map[string]string, why string) {
 	return claims, "the disk may have the only copy of " + blocker.JoinFirst(slices.Sorted(maps.Values(claims)), 3)
 }
 
-// retainedSystemOf returns the record of a retained disk. What an earlier release or a lost record lacks is chosen to include more volumes.
+// retainedSystemOf returns the record of a retained disk. Values that an earlier release or a lost record lacks get defaults
+// that include more volumes.
 func (st *State) retainedSystemOf(k KeptDisk) records.System {
 	r := st.Desired.Guests[k.Kept.Guest]
 	system := r.KeptSystems[k.Owner.Generation]

@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 )
 
-// A person who removes a host gives up the VMs on it. A guest that the Spec then puts elsewhere is created there, and its
+// A person who removes a host abandons the VMs on it. A guest that the Spec then puts elsewhere is created there, and its
 // old VM is recorded as replaced. /etc/pve may go on showing that VM, and the host may come back.
 
 // LostVM is a guest's VM on a removed host.

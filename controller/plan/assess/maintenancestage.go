@@ -11,36 +11,36 @@ import (
 	"github.com/homeiac/homelab/internal/guestos/packages"
 )
 
-// MaintenanceStage holds what a part of an update or a reboot needs beyond its host and its guests. The store keeps it as JSON.
+// MaintenanceStage holds what a stage of an update or a reboot needs beyond its host and its guests. The store keeps it as JSON.
 type MaintenanceStage struct {
-	// Title says what the part is about; empty if it is the only one.
+	// Title says what the stage is about; empty if it is the only one.
 	Title string `json:"title,omitempty"`
-	// Hosts are those whose own updates the part downloads, installs, or finds to be none.
+	// Hosts are those whose own updates the stage downloads, installs, or finds to be none.
 	Hosts []string `json:"hosts,omitempty"`
-	// Downloaded is true if an earlier part has downloaded the updates.
+	// Downloaded is true if an earlier stage has downloaded the updates.
 	Downloaded bool `json:"downloaded,omitempty"`
 	// Despite names what a person has overridden: machines whose updates failed, VMs that are not back, and storages in use.
 	Despite []string `json:"despite,omitempty"`
 	// WindowCloses is set if the controller updates by itself. No update of a node or host begins after that time.
 	WindowCloses time.Time `json:"windowCloses,omitzero"`
-	// Kernels are those that the part may remove. The confirmed plan has named them.
+	// Kernels are those that the stage may remove. The confirmed plan has named them.
 	Kernels map[records.Machine][]string `json:"kernels,omitempty"`
-	// Preliminary is true if the part only starts what an interrupted command has left off. The caller then asks again.
+	// Preliminary is true if the stage only starts the guests that an interrupted command has left stopped. The caller then asks again.
 	Preliminary bool `json:"preliminary,omitempty"`
-	// Reboot is nil unless the part's host reboots.
+	// Reboot is nil unless the stage's host reboots.
 	Reboot *Reboot `json:"reboot,omitempty"`
 }
 
-// Reboot describes the reboot of a host, which several parts carry out.
+// Reboot describes the reboot of a host, which several stages carry out.
 type Reboot struct {
 	Reason string `json:"reason"`
 	// BootID is the boot in which it was planned.
 	BootID string `json:"bootId"`
-	// Begins is true in the part that sends the step: that of the host's last Spec.
+	// Begins is true in the stage that sends the step: that of the host's last Spec.
 	Begins bool `json:"begins,omitempty"`
-	// InstallsOnly is true in a part that installs updates and stops no guest, because several Specs share the host.
+	// InstallsOnly is true in a stage that installs updates and stops no guest, because several Specs share the host.
 	InstallsOnly bool `json:"installsOnly,omitempty"`
-	// BackBy is when the host must be back. The engine sets it when the part that waits begins.
+	// BackBy is when the host must be back. The engine sets it when the stage that waits begins.
 	BackBy time.Time `json:"backBy,omitzero"`
 	// StayOff are the VMs and containers of others that ran before, and that do not start with the host.
 	StayOff []UnmanagedGuest `json:"stayOff,omitempty"`
@@ -61,7 +61,7 @@ func (g UnmanagedGuest) String() string {
 	return fmt.Sprintf("%s %d%s", kind, g.VMID, InBrackets(g.Name))
 }
 
-// Reboot returns the reboot that the operation is a part of, or nil. op may be nil.
+// Reboot returns the reboot that the operation is a stage of, or nil. op may be nil.
 func (op *Operation) Reboot() *Reboot {
 	if op == nil || op.Maintenance == nil {
 		return nil
@@ -92,7 +92,7 @@ type Inspection struct {
 	K3s    map[string]*homelabv1.K3SLook
 	Guests map[string]*homelabv1.Packages
 	Hosts  map[string]*homelabv1.HostInspection
-	// Unconfirmed has the guests in which a later part may install nothing, because the confirmed plan did not.
+	// Unconfirmed has the guests in which a later stage may install nothing, because the confirmed plan did not.
 	Unconfirmed map[string]bool
 }
 

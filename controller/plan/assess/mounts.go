@@ -62,8 +62,8 @@ func (ds Disks) MountFailed(slot string) bool {
 	return slices.ContainsFunc(ds.g.Look.GetMounts(), func(m *homelabv1.Mount) bool { return m.GetSlot() == slot && !m.GetMounted() })
 }
 
-// MountChanges returns the differences between the Spec's mounts and those that the guest has. unsure is asked
-// about those that are the same, and reports whether one must be made again.
+// MountChanges returns the differences between the Spec's mounts and the guest's. unsure is called for each unchanged mount,
+// and reports whether that mount must be applied again.
 func (ds Disks) MountChanges(have Mounts, unsure func(slot string) bool) (changes []*homelabv1.Change) {
 	want := ds.WantedMounts()
 	if len(want)+len(have) == 0 {

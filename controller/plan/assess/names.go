@@ -9,7 +9,7 @@ import (
 // HolderName returns the name in the mark of a guest's placeholder VM.
 func HolderName(guest string) string { return "holder@" + guest }
 
-// HeldGuest is the reverse of HolderName. ok is false for any other name.
+// HeldGuest is the reverse of PlaceholderName. ok is false for any other name.
 func HeldGuest(name string) (guest string, ok bool) { return strings.CutPrefix(name, "holder@") }
 
 // IsAuxiliaryVM reports whether the name in a mark belongs to a placeholder VM, a template or a retained disk.

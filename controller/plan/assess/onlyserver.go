@@ -3,10 +3,10 @@ package assess
 import homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 
 // The only server of a cluster cannot leave it and join again. So its recreation takes an etcd snapshot, and writes that into
-// the cluster's record as its Restoration, with the server as FirstGuest. A restore that gives the cluster up also clears
-// CaHash. This one does not, and the agents stay in the cluster.
+// the cluster's record as its Restoration, with the server as FirstGuest. A restore that discards the cluster also clears
+// CaHash. This one does not, and the workers stay in the cluster.
 //
-// Nothing is given up while the old system disk is in its VM: a start brings the cluster back, and the snapshot then no
+// Nothing is discarded while the old system disk is in its VM: a start brings the cluster back, and the snapshot then no
 // longer counts. Without that disk, the cluster does not exist, and any plan for the server restores it.
 
 // KeepsAgents reports whether a record has the Restoration of the only server's recreation. r may be nil.

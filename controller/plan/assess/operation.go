@@ -42,18 +42,19 @@ const (
 	OpUndrain OperationKind = "undrain"
 	// OpDestroy destroys all guests of the Spec, and their cluster.
 	OpDestroy OperationKind = "destroy"
-	// OpFree destroys one VM that keeps disks.
+	// OpFree destroys one VM that retains disks.
 	OpFree OperationKind = "free"
-	// OpForgetCluster gives up a cluster in which no server answers.
+	// OpForgetCluster discards a cluster in which no server answers.
 	OpForgetCluster OperationKind = "forget-cluster"
 	// OpUpdate installs the updates of guests, one at a time, and restarts those that need it.
 	OpUpdate OperationKind = "update"
-	// OpDownload, OpHostTurn and OpGate are parts of an update or a reboot of hosts (plan.Stages). OpDownload only downloads.
-	// OpHostTurn updates a host and its guests, and takes them down. OpGate checks those guests when they are back.
+	// OpDownload, OpHostUpdate and OpHealthCheck are stages of an update or a reboot of hosts (plan.Stages). OpDownload only
+	// downloads. OpHostUpdate updates a host and its guests, and shuts them down. OpHealthCheck checks those guests when they are
+	// back.
 	OpDownload OperationKind = "download"
 	OpHostTurn OperationKind = "host-turn"
 	OpGate     OperationKind = "gate"
-	// OpRemoveKernels is the last part of an update.
+	// OpRemoveKernels is the last stage of an update.
 	OpRemoveKernels OperationKind = "remove-kernels"
 )
 
@@ -71,7 +72,7 @@ type Operation struct {
 	VMID   int32    `json:"vmid,omitempty"`   // the VM to free, or to adopt; for that, 0 means the VMID in the Spec
 	Images []string `json:"images,omitempty"` // the images to fetch; empty means all
 	Newest bool     `json:"newest,omitempty"` // read the images' sources again
-	// Version is the k3s version that an upgrade moves to, and Pinned the version in the Spec's file, if that states one.
+	// Version is the k3s version that an upgrade moves to, and Pinned the version in the Spec's file, if the file sets one.
 	// Back allows an earlier version.
 	Version string `json:"version,omitempty"`
 	Pinned  string `json:"pinned,omitempty"`
@@ -103,7 +104,7 @@ type Operation struct {
 	All bool `json:"all,omitempty"`
 	// Everyone is true if a person asked for all guests, and did not name those in Guests.
 	Everyone bool `json:"everyone,omitempty"`
-	// Maintenance is set for the parts of an update or a reboot.
+	// Maintenance is set for the stages of an update or a reboot.
 	Maintenance *MaintenanceStage `json:"upkeep,omitempty" yaml:"upkeep"`
 }
 
@@ -115,7 +116,7 @@ func (op *Operation) Is(kinds ...OperationKind) bool {
 // Deletes reports whether the operation destroys guests without creating them again.
 func (op *Operation) Deletes() bool { return op.Is(OpDelete, OpDestroy) }
 
-// KeepsNothing reports whether the operation is a teardown.
+// IsTeardown reports whether the operation keeps nothing; see All.
 func (op *Operation) KeepsNothing() bool { return op != nil && op.All }
 
 // On returns the guests that the operation names.

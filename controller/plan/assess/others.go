@@ -19,7 +19,7 @@ type OtherSpec struct {
 	Spec   *spec.Spec
 	Images map[string]records.Image
 	CAHash string // of its cluster; empty if it has none
-	// Destroyed is true if it has no guests until its next apply. It then reserves nothing that another Spec states.
+	// Destroyed is true if the Spec has no guests until its next apply. It then reserves nothing that another Spec sets explicitly.
 	Destroyed bool
 }
 
@@ -40,7 +40,7 @@ func ExpectOthers(a *capacity.Account, others []OtherSpec, guests map[string]rec
 	}
 }
 
-// vmidsOfOthers returns the VMIDs that other Specs state, each with the Spec and its guest.
+// vmidsOfOthers returns the VMIDs that are set in other Specs, each with the Spec and its guest.
 func vmidsOfOthers(others []OtherSpec, withDestroyed bool) map[int32]string {
 	owners := map[int32]string{}
 	for _, other := range others {
@@ -69,7 +69,7 @@ func (st *State) ProtectList(vmid int32) string {
 	return ""
 }
 
-// Addresses returns the fixed addresses of the Spec's guests and the one that its servers share, each with its owner.
+// Addresses returns the fixed addresses of the Spec's guests and its virtual IP, each with its owner.
 func (o OtherSpec) Addresses() map[netip.Addr]string {
 	owners := map[netip.Addr]string{}
 	for name, g := range o.Spec.Guests {
@@ -103,7 +103,7 @@ func (st *State) InOtherSpec(guest string) bool {
 	return slices.ContainsFunc(st.Desired.Others, func(o OtherSpec) bool { return o.Spec.Guests[guest] != nil })
 }
 
-// OfOthers reports whether the name in a mark is that of another Spec's guest, or of a VM that keeps its disks.
+// OfOthers reports whether the name in a mark is that of another Spec's guest, or of a VM that retains its disks.
 func (st *State) OfOthers(name string) bool { return st.Desired.OfOthers[GuestOf(name)] }
 
 // GuestOf returns the guest whose disks the VM with that name in its mark keeps. It returns any other name as it is.

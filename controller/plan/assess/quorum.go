@@ -143,8 +143,8 @@ func (q *Quorum) JustStarted(s *Guest) bool {
 	return s.Responds() && (s.Host.JustBooted() || young)
 }
 
-// checkApart computes Apart. Servers know each other by their addresses in etcd. A server with a new address
-// can still reach those that kept theirs, and completes their quorum if they lack one vote at most.
+// checkPartitioned computes Partitioned. Servers know each other by their addresses in etcd. A server with a new address can
+// still reach the servers that kept their addresses, and completes their quorum if they lack one vote at most.
 func (q *Quorum) checkApart() blocker.Reason {
 	var moved, back []string
 	var t cluster.Tally
@@ -215,8 +215,8 @@ func (q *Quorum) HasBlockedVoter() bool {
 	return slices.ContainsFunc(q.Voters, func(g *Guest) bool { return g.Blocked.Blocks() })
 }
 
-// Survivors returns the voters that may still have the cluster's data, and counts them against the voters
-// that the cluster had. It leaves out guests on disabled and removed hosts, and guests for which hasDiscardedClusterData is true.
+// Survivors returns the voters that may still have the cluster's data, and counts them against the voters that the cluster
+// had. It omits guests on disabled and removed hosts, and guests for which isDiscarded returns true.
 func (q *Quorum) Survivors(givenUp func(*Guest) bool) (left []*Guest, t cluster.Tally) {
 	for _, s := range q.Voters {
 		outOfSight := s.Situation != Absent && s.HostInService()

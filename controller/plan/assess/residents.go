@@ -106,7 +106,7 @@ func StartDelay(vm *homelabv1.VirtualMachine) time.Duration {
 	return time.Duration(vm.GetHardware().GetStartup().GetUpSeconds()) * time.Second
 }
 
-// InAnySpec reports whether a resident is a guest of this Spec or of another.
+// InAnySpec reports whether an instance is a guest of this Spec or of another.
 func (st *State) InAnySpec(r *Instance) bool {
 	m, err := mark.Parse(r.VM.GetMark())
 	return r.Guest != nil || (err == nil && st.InOtherSpec(m.Guest))

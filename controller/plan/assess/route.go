@@ -21,7 +21,7 @@ import (
 // Migration says how Proxmox migrates a guest's VM to its Target. The rules are those of QemuMigrate.pm, and of the
 // storage plugins' export formats.
 type Migration struct {
-	// Obstacles are the reasons for which Proxmox refuses, each with its way out.
+	// Obstacles are the reasons for which Proxmox refuses, each with its fix.
 	Obstacles blocker.Reasons
 	// Stops says why a running VM must stop for the move, or is empty.
 	Stops string
@@ -35,10 +35,10 @@ type Migration struct {
 	g       *Guest
 	grows   bool               // its disks get their sizes in the Spec first
 	local   []*homelabv1.Drive // the volumes that are copied
-	planned map[string]string  // for each storage of those, where they go
+	planned map[string]string  // the target storage for each storage of those volumes
 }
 
-// MigrationOf returns the route of a guest whose Target answers. stopped is true if the VM stops for another reason.
+// MigrationOf returns the migration of a guest whose Target answers. stopped is true if the VM stops for another reason.
 func (st *State) MigrationOf(g *Guest, stopped bool) *Migration {
 	r := &Migration{g: g, grows: st.Desired.Operation == nil, planned: map[string]string{}}
 	stops := []string{whyCPUMayDiffer(g), olderRelease(g), r.checkDevices(), r.checkReplication()}

@@ -271,7 +271,7 @@ func streamKind(s *homelabv1.Storage, format string, withSnapshots bool) string 
 	return format
 }
 
-// spaceNeeded returns the bytes that the route needs on each storage of the guest's host and of its Target. A mirror may
+// spaceNeeded returns the bytes that the migration needs on each storage of the guest's host and of its Target. A mirror may
 // write the whole disk, also to thin storage. The copy of a thin clone cannot exceed what its storage holds.
 func (r *Migration) spaceNeeded() (here, there map[string]int64) {
 	here = map[string]int64{}

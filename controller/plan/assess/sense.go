@@ -42,7 +42,7 @@ const (
 	SignalOtherData    Signal = "other-cluster-data" // the same, without proof
 	SignalHalfBuilt    Signal = "half-built"
 	SignalDiskMissing  Signal = "disk-missing" // its VM lacks a data disk that it had
-	// SignalLate is not about health. One way into a guest has timed out, and another has answered.
+	// SignalLate is not about health. One channel to a guest has timed out, and another has answered.
 	SignalLate Signal = "late"
 	// SignalWell means that the guest was seen booted.
 	SignalWell Signal = "well"
@@ -64,7 +64,7 @@ const (
 	sshMachine     = "machine"
 )
 
-// allSignals are the faults that sense looks for. They keep their symptoms while the guest cannot be observed.
+// allSignals are the faults that detectSymptoms looks for. They keep their symptoms while the guest cannot be observed.
 var allSignals = []Signal{
 	SignalStopped, SignalPaused, SignalIOError, SignalInternalError, SignalPanicked, SignalSilent, SignalK3sDown, SignalNotReady,
 	SignalLockedOut, SignalSSHRefused, SignalWrongMachine, SignalCloudInit, SignalWrongAddress,
@@ -77,8 +77,8 @@ func newSymptom(signal Signal, name, evidence string) Symptom {
 	return Symptom{Signal: signal, Text: human.Join(": ", name, evidence), parts: symptomText{name, evidence}}
 }
 
-// detectSymptoms returns the signals of a guest that has a VM, the most important first. blind are the signals that
-// could not be checked.
+// detectSymptoms returns the signals of a guest that has a VM, the most important first. unchecked are the signals that could
+// not be checked.
 func detectSymptoms(st *State, g *Guest) (seen []Symptom, blind []Signal) {
 	vm := g.VM
 	if !fact.IsYes(vm.GetReadable()) || g.Want.Standby() {

@@ -39,7 +39,7 @@ func (st *State) NodeSilence() string {
 	return ""
 }
 
-// AnySilence is ClusterSilence, or else the first ServerSilence, or else NodeSilence.
+// WhyAnyUnreachable returns the first result of WhyClusterUnreachable, WhyServerUnreachable and WhyNodeUnreachable that is not empty.
 func (st *State) AnySilence() string {
 	why := st.ClusterSilence()
 	for _, s := range st.Quorum.Voters {

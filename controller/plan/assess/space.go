@@ -62,7 +62,7 @@ func (cp *Capacity) CheckSystemDisk(g *Guest, f *blocker.Reasons) {
 	cp.checkRoom(g, withSystemGrowth(capacity.StorageBytes{}, g), nil, f)
 }
 
-// ReserveSystemDisk reserves room for a larger system disk.
+// ReserveSystemDisk reserves space for a larger system disk.
 func (cp *Capacity) ReserveSystemDisk(g *Guest) {
 	cp.account.Take(g.Host, withSystemGrowth(capacity.StorageBytes{}, g))
 }
@@ -72,14 +72,14 @@ func (cp *Capacity) CheckDataDisks(g *Guest, f *blocker.Reasons) {
 	cp.checkStorages(g, withSystemGrowth(spaceNeededByDataDisks(g), g), nil, f)
 }
 
-// ReserveDataDisks reserves room for the guest's new or larger data disks.
+// ReserveDataDisks reserves space for the guest's new or larger data disks.
 func (cp *Capacity) ReserveDataDisks(g *Guest) {
 	if len(g.Want.DataDisks) > 0 {
 		cp.account.Take(g.Host, spaceNeededByDataDisks(g))
 	}
 }
 
-// ReserveBeside reserves room for the guest's new disks beside its old system disk. If there is none, it
+// ReserveBeside reserves space for the guest's new disks beside its old system disk. If there is none, it
 // returns the reason.
 func (cp *Capacity) ReserveBeside(g *Guest, old *homelabv1.Disk) string {
 	name := old.GetStorage()

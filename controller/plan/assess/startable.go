@@ -101,7 +101,7 @@ func findStartObstacles(st *State, g *Guest) (all []startObstacle) {
 	return append(all, findMissingDevices(h, hw)...)
 }
 
-// findMissingDevices leaves out USB devices without a mapping, because a VM starts without those.
+// findMissingDevices skips USB devices without a mapping, because a VM starts without those.
 func findMissingDevices(h *inventory.Host, hw *homelabv1.Hardware) (all []startObstacle) {
 	checkMapping := func(kind, name string) {
 		if name != "" && h.Obs.GetPlacesSnippets() && !slices.Contains(h.Obs.GetMappings(), kind+":"+name) { // older agents list none

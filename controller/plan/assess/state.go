@@ -4,7 +4,7 @@
 //
 // # Health
 //
-// A guest is unhealthy when a signal (sense.go) has lasted long enough (health.go):
+// A guest is unhealthy when a signal (signals.go) has lasted long enough (health.go):
 //
 //   - stopped, paused, I/O error, QEMU error, kernel panic: one current observation is enough
 //   - neither guest agent nor SSH answers: timeouts.unwellAfter, and timeouts.boot after a start or while
@@ -12,7 +12,7 @@
 //   - k3s is not running or the Node is not Ready, while the k3s API answers: timeouts.join
 //   - k3s is stopped, keeps crashing, or has expired certificates: at once
 //   - k3s has data that the cluster cannot use (unusabledata.go): at once
-//   - the agent is locked out, and the guest agent answers: the guest is taken back at once
+//   - the agent is locked out, and the guest agent answers: the guest is reclaimed at once
 //   - SSH is refused, another machine answers, cloud-init failed, wrong address: only reported
 //
 // A guest that lacks one of its data disks is unhealthy at once, which leads to no repair.

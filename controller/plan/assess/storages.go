@@ -28,7 +28,7 @@ const (
 // contentImages is Proxmox's content type for VM disks.
 const contentImages = "images"
 
-// checkStorages adds what is wrong with the storages that the guest uses. need and freed are as for checkRoom.
+// checkStorages adds what is wrong with the storages that the guest uses. need and freed are as for checkSpace.
 func (cp *Capacity) checkStorages(g *Guest, need, freed capacity.StorageBytes, f *blocker.Reasons) {
 	h := g.Host
 	if !fact.IsYes(h.Obs.GetStoragesKnown()) {
@@ -118,7 +118,7 @@ func (cp *Capacity) checkRoom(g *Guest, need, freed capacity.StorageBytes, f *bl
 	}
 }
 
-// largestKey returns the guest's key that asks for the most new room on a storage.
+// largestKey returns the guest's key that asks for the most new space on a storage.
 func largestKey(g *Guest, storage string) string {
 	var system int64
 	if name, _ := g.Host.Want.Storage(KindDisks); name == storage {

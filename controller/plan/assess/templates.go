@@ -122,7 +122,7 @@ func WithoutTemplates(g *Guest) string {
 	return ""
 }
 
-// HoldsTemplates reports whether a storage can hold templates. One that is not known may.
+// SupportsTemplates reports whether a storage can hold templates. It is true for an unknown storage.
 func HoldsTemplates(s *homelabv1.Storage) bool {
 	return s == nil || slices.Contains(linkingStorages, s.GetType()) || s.GetType() == "zfs"
 }

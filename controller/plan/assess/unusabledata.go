@@ -39,7 +39,7 @@ func (d UnusableData) Ways(guest string) []remediation.Way {
 	return []remediation.Way{remediation.Rejoin.To("to move the node's data aside and rejoin it", guest)}
 }
 
-// hasDiscardedClusterData reports whether a guest still has the k3s of a cluster that was given up. A member name that the record lacks
+// hasDiscardedClusterData reports whether a guest still has the k3s of a cluster that was discarded. A member name that the record lacks
 // is newer than the record.
 func hasDiscardedClusterData(r *records.Guest, k *homelabv1.K3SLook) bool {
 	name := cluster.SelfName(k)

@@ -157,7 +157,7 @@ func checkVMIDConflict(st *State, claims vmidClaims, g *Guest, vmid int32) block
 	return blocker.Reason{}
 }
 
-// VMIDPool gives out the VMIDs of placeholder VMs, templates, and VMs that keep an old system disk.
+// VMIDPool gives out the VMIDs of placeholder VMs, templates, and VMs that retain an old system disk.
 type VMIDPool struct {
 	st           *State
 	taken        map[int32]bool
@@ -198,7 +198,7 @@ func (pool *VMIDPool) reserveVMID(id int) (vmid int32, ok bool) {
 	return vmid, true
 }
 
-// Holder returns the guest's placeholder VM: the one that ReserveHolder chose, or else the existing or recorded one.
+// Holder returns the guest's placeholder VM: the one that ReservePlaceholder chose, or else the existing or recorded one.
 func (pool *VMIDPool) Holder(g *Guest) records.Holder {
 	return cmp.Or(pool.placeholders[g.Name], g.Holder)
 }
@@ -217,7 +217,7 @@ func (pool *VMIDPool) ReserveHolder(g *Guest) bool {
 	return false
 }
 
-// RollbackDiskVM returns a VMID for the VM that keeps the guest's system disk, or 0. It reuses the VMID of an
+// RollbackDiskVM returns a VMID for the VM that retains the guest's system disk, or 0. It reuses the VMID of an
 // interrupted attempt. Otherwise it takes the highest free one, because people give low ones to new guests.
 func (pool *VMIDPool) RollbackDiskVM(g *Guest) int32 {
 	last := g.Record.RollbackDiskVM

@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// People restore VMs with Proxmox. homelab names the commands, stays out of the way, and then takes the VM back.
+// Users restore VMs with Proxmox. homelab prints the commands, leaves the VM alone during the restore, and then reclaims the VM.
 
 // Restored reports whether Proxmox has restored the guest's VM from a backup, and nobody has started it since.
 func (g *Guest) Restored() bool {
@@ -41,7 +41,7 @@ func restoreInProgress(st *State, g *Guest) (Situation, blocker.Reason) {
 	return "", blocker.Reason{}
 }
 
-// ToRestore returns the fix that gets a guest's lost volumes back from their newest backup, or the zero Way.
+// ToRestore returns the fix that gets a guest's lost volumes back from their newest backup, or the zero Fix.
 func (st *State) ToRestore(g *Guest) remediation.Way {
 	lost := slices.DeleteFunc(st.CoverageOf(g.Name), func(v *homelabv1.VolumeStatus) bool { return !v.GetLost() || v.GetBackup() == nil })
 	if len(lost) == 0 || g.Restored() || (g.Blocked.Blocks() && !g.hasLostVM()) {

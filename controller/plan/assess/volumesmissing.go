@@ -18,7 +18,7 @@ type MissingVolume struct {
 	FilesIn  string // the guest that has files at the volume's path; empty if none is known to
 }
 
-// MissingVolumes returns the volumes that no pod can use, sorted by claim. It leaves out those of a VM that only has to join
+// MissingVolumes returns the volumes that no pod can use, sorted by claim. It skips those of a VM that only has to join
 // again.
 func (st *State) MissingVolumes() (all []MissingVolume) {
 	for _, v := range st.Cluster.PinnedVolumes() {

@@ -170,13 +170,13 @@ func (all *Reasons) Add(r Reason) {
 	}
 }
 
-// Refuse adds a refusal, and returns it for Offer.
+// Refuse adds a refusal, and returns it for AddFixes.
 func (all *Reasons) Refuse(format string, args ...any) *Reason {
 	all.Add(Refused(fmt.Sprintf(format, args...)))
 	return &(*all)[len(*all)-1]
 }
 
-// Unknown adds a Skipped reason, for missing information, and returns it for Offer.
+// Unknown adds a Skipped reason, for missing information, and returns it for AddFixes.
 func (all *Reasons) Unknown(format string, args ...any) *Reason {
 	all.Add(Skipped(fmt.Sprintf(format, args...)))
 	return &(*all)[len(*all)-1]

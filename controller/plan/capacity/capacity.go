@@ -1,17 +1,18 @@
-// Package capacity accounts for the hosts' memory and storage. Placement and the planner both take from it,
-// so the planner accepts what placement has chosen. It knows no guests: its callers say what each one needs. The package is pure.
+// Package capacity accounts for the hosts' memory and storage. Placement and the planner both reserve through it, so the
+// planner accepts what placement has assigned. The package knows no guests: callers say what each guest needs. The package is
+// pure.
 package capacity
 
 import "maps"
 
-// Account holds what a plan takes, beyond what the hosts report as used.
+// Account holds what a plan reserves, beyond what the hosts report as used.
 type Account struct {
 	memory   map[string]takenMemory // by host
 	storages map[storageKey]int64   // bytes
 	files    map[fileKey]bool       // the images and templates that storages includes
 }
 
-// New returns an account from which nothing is taken.
+// New returns an account without reservations.
 func New() *Account {
 	return &Account{map[string]takenMemory{}, map[storageKey]int64{}, map[fileKey]bool{}}
 }

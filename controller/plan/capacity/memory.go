@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// LeastShare is what a share of a host's memory must come to, in bytes.
+// MinShare is the minimum size of a percentage of a host's memory, in bytes.
 const LeastShare = 256 << 20
 
 type takenMemory struct {
@@ -20,15 +20,15 @@ type takenMemory struct {
 type Memory struct {
 	Needs   int64
 	Has     int64 // what the host counts for its VM already
-	Balloon int64 // the part of Needs that ballooning can take back
+	Balloon int64 // the part of Needs that ballooning can reclaim
 	VMID    int32
 	// Exists is true for a guest that has or had a VM. It may use the host's default reserve.
 	Exists bool
-	// Later asks for the time when the host's boot is over. What lasts must not depend on a boot.
+	// AfterBoot asks about the time when the host has finished booting. A permanent assignment must not depend on a boot in progress.
 	Later bool
 }
 
-// hostReserve returns what a host keeps from a guest.
+// hostReserve returns the memory that a host reserves for itself, and that the guest cannot use.
 func hostReserve(h *inventory.Host, m Memory) int64 {
 	if r := h.Want.Reserve; r.StatesMemory || r.Memory > 0 || m.Exists {
 		return r.Memory
@@ -54,7 +54,7 @@ func (a *Account) unpromisedMemory(h *inventory.Host, m Memory) int64 {
 	return h.Obs.GetMemoryBytes() - hostReserve(h, m) - h.Obs.GetGuestsMemoryBytes() - a.memory[h.Name].bytes - a.expectedMemory(h, m) + m.Has
 }
 
-// Expect keeps memory from new guests, for a VM that another plan will start.
+// ReserveForOtherPlan withholds memory from new guests, for a VM that another plan will start.
 func (a *Account) Expect(h *inventory.Host, bytes int64) {
 	taken := a.memory[h.Name]
 	taken.expected += bytes
@@ -88,20 +88,20 @@ func (a *Account) Share(h *inventory.Host, m Memory, percent int) int64 {
 	return of(free)
 }
 
-// Holds reports whether a host can hold a guest now, if need be through ballooning.
+// Fits reports whether a guest fits on a host now, with ballooning if necessary.
 func (a *Account) Holds(h *inventory.Host, m Memory) bool {
 	keepsItsSize := m.Needs <= m.Has && h.Obs.GetMemoryUse() != nil // an older agent would refuse
 	free := a.Free(h, m)
 	return keepsItsSize || m.Needs <= free || m.Needs <= min(free+a.reclaimableMemory(h, m), h.Obs.GetMemoryBytes()-hostReserve(h, m))
 }
 
-// HoldsLater reports whether a host that has just booted will hold a guest, if its other guests use no more than now.
+// FitsAfterBoot reports whether a guest will fit on a host that has just booted, if the other guests use no more memory than now.
 func (a *Account) HoldsLater(h *inventory.Host, m Memory) bool {
 	m.Later = true
 	return a.Holds(h, m)
 }
 
-// reclaimableMemory returns the memory that Proxmox can take back from the guest, the host's other VMs and the plan's guests.
+// reclaimableMemory returns the memory that Proxmox can reclaim from the guest, the host's other VMs and the plan's guests.
 func (a *Account) reclaimableMemory(h *inventory.Host, m Memory) int64 {
 	if !h.Obs.GetFollowsQmStart() {
 		return 0
@@ -109,7 +109,7 @@ func (a *Account) reclaimableMemory(h *inventory.Host, m Memory) int64 {
 	return m.Balloon + space.Balloons(h.Obs.GetVms(), m.VMID) + a.memory[h.Name].balloons
 }
 
-// TakeMemory takes what a guest needs beyond what it has.
+// ReserveMemory reserves the memory that a guest needs in addition to its current memory.
 func (a *Account) TakeMemory(h *inventory.Host, m Memory) {
 	if more := m.Needs - m.Has; more > 0 {
 		taken := a.memory[h.Name]
@@ -137,7 +137,7 @@ func UsedFor(purpose string, bytes int64) string {
 	return fmt.Sprintf(", %s for %s", human.Size(bytes), purpose)
 }
 
-// OnlyDefaultReserveLacks reports whether a guest that a host does not hold would fit if the Spec set a smaller reserve.
+// FitsWithSmallerReserve reports whether a guest that does not fit on a host would fit if the Spec set a smaller reserve.
 func (a *Account) OnlyDefaultReserveLacks(h *inventory.Host, m Memory) bool {
 	m.Exists = true
 	return !h.JustBooted() && m.Needs <= a.Free(h, m)

@@ -12,7 +12,7 @@ import (
 // ThinCommitments holds the full sizes of the thin disks that a plan adds, in bytes. They take that much only as guests write.
 type ThinCommitments map[storageKey]int64
 
-// Add adds a disk, or what it grows by. It ignores a disk that takes its room at once.
+// Add adds the size or the growth of a disk. It ignores a disk whose space is allocated at once.
 func (p ThinCommitments) Add(h *inventory.Host, storage string, linked bool, bytes int64) {
 	if linked || h.Storages[storage].GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THIN {
 		p[keyOf(h, storage)] += max(bytes, 0)

@@ -29,17 +29,17 @@ type fileKey struct {
 	template bool
 }
 
-// Taken returns the bytes that the plan takes of a storage, through any host.
+// ReservedSpace returns the bytes that the plan reserves on a storage, through any host.
 func (a *Account) Taken(h *inventory.Host, storage string) int64 {
 	return a.storages[keyOf(h, storage)]
 }
 
-// Left returns the bytes that a storage has free after that.
+// FreeSpace returns the bytes that a storage has free after the plan's reservations.
 func (a *Account) Left(h *inventory.Host, storage string) int64 {
 	return h.Storages[storage].GetFreeBytes() - a.Taken(h, storage)
 }
 
-// Take takes room on the storages of a host.
+// ReserveSpace reserves space on the storages of a host.
 func (a *Account) Take(h *inventory.Host, need StorageBytes) {
 	for name, bytes := range need {
 		a.storages[keyOf(h, name)] += bytes
@@ -111,7 +111,7 @@ func (a *Account) AddNewVM(need StorageBytes, h *inventory.Host, vm *NewVM) {
 	a.forEachMissingFile(h, vm, func(key fileKey, bytes int64) { need[key.name] += bytes })
 }
 
-// TakeNewVM takes what AddNewVM adds. The next VM finds its files there.
+// ReserveNewVM reserves the space that AddNewVM adds. The VM's images and template then count as present for the next VM.
 func (a *Account) TakeNewVM(h *inventory.Host, vm *NewVM) {
 	need := StorageBytes{}
 	a.AddNewVM(need, h, vm)

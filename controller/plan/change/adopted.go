@@ -20,7 +20,7 @@ func DiffSystemDisk(want *homelabv1.Hardware, have *homelabv1.Disk) []*homelabv1
 	return l.changes
 }
 
-// Digests returns a digest for each setting of a guest that apply may leave out of an adopted VM. Those of the
+// Digests returns a digest for each setting of a guest that apply may skip in an adopted VM. Those of the
 // adoption show which settings the Spec has changed since.
 func Digests(sp *spec.Spec, g *spec.Guest) map[string]string {
 	all := map[string]string{}

@@ -121,7 +121,7 @@ func (l *list) compareDataDisks(target, have []*homelabv1.Disk) {
 }
 
 // HasSize reports whether a disk has the wanted size. It may be larger up to the next whole GiB, because Proxmox creates
-// data disks in that unit. A Spec cannot state a part of a MiB, so hlctl import rounds such a size up to that GiB.
+// data disks in that unit. A Spec cannot express a part of a MiB, so hlctl import rounds such a size up to that GiB.
 func HasSize(has, wanted int64) bool {
 	canBeStated := has%(1<<20) == 0
 	return ceilGiB(has) == ceilGiB(wanted) && (wanted <= has || !canBeStated)

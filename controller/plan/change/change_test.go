@@ -29,7 +29,7 @@ func hardware() *homelabv1.Hardware {
 func TestDiff(t *testing.T) {
 	for _, c := range []struct {
 		name       string
-		want, have func(h *homelabv1.Hardware) // what is different there
+		want, have func(h *homelabv1.Hardware) // the changes to the default hardware
 		changes    []string
 	}{
 		{name: "nothing", want: nil, have: nil, changes: nil},
@@ -166,7 +166,7 @@ func TestDiff(t *testing.T) {
 	}
 }
 
-// TestUnconfirmedGuestSettingsAreAppliedAgain, or removed when the Spec no longer wants it.
+// An unconfirmed setting is applied again, or removed if the Spec no longer has it.
 func TestUnconfirmedGuestSettingsAreAppliedAgain(t *testing.T) {
 	got := map[string]string{change.SSHKeys: change.Sent(change.SSHKeys, "a", "a\nb"), change.DNS: change.Sent(change.DNS, "192.0.2.1", "192.0.2.2")}
 	for _, c := range []struct {
@@ -186,7 +186,7 @@ func TestUnconfirmedGuestSettingsAreAppliedAgain(t *testing.T) {
 	}
 }
 
-// TestOptionRemovedFromSpecFallsBack to what every VM of ours has.
+// An option that is removed from the Spec falls back to homelab's default.
 func TestOptionRemovedFromSpecFallsBack(t *testing.T) {
 	want := hardware()
 	have := hardware()

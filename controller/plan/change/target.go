@@ -112,7 +112,7 @@ func mergeSettings(want, have, applied map[string]string) map[string]string {
 	return all
 }
 
-// mergeLists is merge for lists of devices and words.
+// mergeLists is mergeSettings for lists of devices and words.
 func mergeLists(want, have, applied []string) []string {
 	is := func(list []string, one string) bool {
 		return slices.ContainsFunc(list, func(other string) bool { return normalizeDevices([]string{other}) == normalizeDevices([]string{one}) })

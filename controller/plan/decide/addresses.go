@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// checkAddressFree returns why a guest cannot get an address yet: another running guest or a stranger has it.
+// checkAddressFree returns why a guest cannot get an address yet: another running guest or another machine has it.
 func checkAddressFree(p *planner, g *assess.Guest, address string) blocker.Reason {
 	address, _, _ = strings.Cut(address, "/")
 	if other := otherGuestAt(p, address, g); other != "" {
@@ -108,7 +108,7 @@ func whyFollow(p *planner, g *assess.Guest) string {
 	return g.Uses.Why
 }
 
-// followAddress decides for a guest whose k3s must use another address. Agents follow after all servers (followServers).
+// followAddress decides for a guest whose k3s must use another address. Workers follow after all servers (followServers).
 func followAddress(p *planner, g *assess.Guest) need {
 	n := need{follow: whyFollow(p, g)}
 	switch {
@@ -154,7 +154,7 @@ func updateK3sAddresses(p *planner, g *assess.Guest, why string, servers []*asse
 	}
 }
 
-// followServers makes agents use their own present address, and the new address of their server. An agent that this
+// followServers makes workers use their own present address, and the new address of their server. A worker that this
 // plan restarts learns both at that restart.
 func followServers(p *planner, needs needs) {
 	var changing []*assess.Guest

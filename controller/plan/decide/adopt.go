@@ -16,8 +16,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// adoptGuest takes over a VM that somebody else created. It writes the guest's mark into the VM, and gives the agent
-// access to it. A VM that is ours is taken back.
+// adoptGuest adopts a VM that somebody else created. It writes the guest's mark into the VM, and gives the host agent access
+// to the VM. A VM that is already ours is reclaimed.
 func adoptGuest(p *planner, g *assess.Guest) blocker.Reason {
 	op := p.Desired.Operation
 	host := cmp.Or(op.Host, g.Want.Host)
@@ -187,7 +187,7 @@ func explainTakeoverObstacles(in *homelabv1.K3SInstallation) blocker.Reason {
 		remediation.Manual("correct this in the guest, or keep managing k3s with the tool that installed it"))
 }
 
-// takeoverText is the reason of the step.
+// takeoverText returns the reason of the takeover step.
 func takeoverText(g *assess.Guest) string {
 	if g.InTakeover() {
 		return "finish the interrupted takeover"

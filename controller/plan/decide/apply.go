@@ -57,7 +57,7 @@ type need struct {
 	recreate bool
 	migrate  bool
 	restart  restartNeed
-	// newK3s is true if its k3s is unhealthy and the Spec has other settings, which may be the cure.
+	// newK3s is true if the guest's k3s is unhealthy and the Spec has other settings, which may fix it.
 	newK3s bool
 	// follow says why its k3s must use another address.
 	follow string

@@ -30,7 +30,7 @@ func initCluster(p *planner, members []*assess.Guest) (*assess.Guest, blocker.Re
 		if begunElsewhere := begun != "" && begun != g.Name; begunElsewhere || !g.Want.IsServer() {
 			continue
 		}
-		// The policy leaves this new server out. A full apply would create the cluster on it, so do not pick another.
+		// The policy skips this new server. A full apply would create the cluster on it, so do not pick another.
 		if !coversGuest(p, g) && !g.WasHealthy() {
 			return nil, explainNoCluster().As(blocker.Skipped)
 		}
@@ -77,7 +77,7 @@ func canRepeatInit(p *planner, g *assess.Guest) bool {
 }
 
 // checkInit returns why no cluster may be created: a server may already hold k3s data. It also returns the servers that
-// have never booted, which InitBlocked checks after their boot. created are guests that this run has just created.
+// have never booted, which WhyInitBlocked checks after their boot. created are guests that this run has just created.
 func checkInit(p *planner, created map[string]bool) (unchecked []*assess.Guest, reason blocker.Reason) {
 	if p.InRecreation != nil {
 		return nil, reason // etcd has shown that no other server has the cluster's data
@@ -152,7 +152,7 @@ func checkServerData(p *planner, g *assess.Guest) (afterBoot bool, why blocker.R
 	return false, blocker.Skipped("server " + g.Name + " exists, but could not be checked" + blocker.Because(k.GetLooked()))
 }
 
-// forgetCluster gives up a cluster in which no server answers, so that a new one can be created.
+// forgetCluster discards a cluster in which no server answers, so that a new one can be created.
 func forgetCluster(p *planner, _ assess.Operation) {
 	if p.Spec.K3s == nil || !isBlockedByOldCluster(p) {
 		p.noteFleet(blocker.Info("there is no old cluster to discard"))
@@ -186,7 +186,7 @@ func isBlockedByOldCluster(p *planner) bool {
 	return p.ClusterExists || p.InRecreation != nil || begunElsewhere || slices.ContainsFunc(p.guests, hasData)
 }
 
-// A restore and a new cluster both begin by giving up the present cluster. The next plan then creates the new one.
+// A restore and a new cluster both begin by discarding the present cluster. The next plan then creates the new one.
 
 // isDiscarded reports whether a person named a guest to be destroyed. A guest with the Spec's name does not count,
 // because that name confirms the whole operation.
@@ -194,12 +194,12 @@ func isDiscarded(p *planner, g *assess.Guest) bool {
 	return p.Desired.Destroy[g.Name] && g.Name != p.Spec.Name
 }
 
-// survivingServers returns the servers that may still have the cluster's data and are not given up.
+// survivingServers returns the servers that may still have the cluster's data and are not discarded.
 func survivingServers(p *planner) ([]*assess.Guest, cluster.Tally) {
 	return p.Quorum.Survivors(func(g *assess.Guest) bool { return isDiscarded(p, g) })
 }
 
-// checkGiveUp returns why the cluster must not be given up: one of its servers may come back.
+// checkGiveUp returns why the cluster must not be discarded: one of its servers may come back.
 func checkGiveUp(p *planner) blocker.Reason {
 	if p.Spec.K3s.Existing != nil {
 		return blocker.Refused("the Spec joins an existing cluster that was created elsewhere").With(p.Edit("k3s.existing", "first remove k3s.existing"))
@@ -236,7 +236,7 @@ func checkGiveUp(p *planner) blocker.Reason {
 	return checkStartOver(p)
 }
 
-// checkStartOver returns why no cluster could be created once the present one is given up.
+// checkStartOver returns why no cluster could be created once the present one is discarded.
 func checkStartOver(p *planner) blocker.Reason {
 	var f, first blocker.Reasons
 	warnOfVIP(p)
@@ -313,7 +313,7 @@ func discardCluster(p *planner) {
 	}
 }
 
-// hasNothingToWipe reports whether a guest can stay as it is when its cluster is given up.
+// hasNothingToWipe reports whether a guest can stay as it is when its cluster is discarded.
 func hasNothingToWipe(g *assess.Guest) bool {
 	k := g.Look.GetK3S()
 	staysOff := g.Situation == assess.Stopped && g.Want.Standby()
@@ -353,7 +353,7 @@ func checkWipe(p *planner, g *assess.Guest) blocker.Reason {
 	return blocker.Skipped("the guest cannot be checked")
 }
 
-// wipeGuest stops the old cluster's k3s in a guest, or destroys a guest that is given up.
+// wipeGuest stops the old cluster's k3s in a guest, or destroys a guest that is discarded.
 func wipeGuest(p *planner, g *assess.Guest) {
 	d := Decision{Guest: g, Kind: Wipe, Cause: Requested, Disrupts: RestartsK3s}
 	switch {

@@ -75,7 +75,7 @@ func describeVM(g *assess.Guest, memory int64) string {
 	return text
 }
 
-// newGuest returns what describeVM says as values, with the guest's address and its part in the cluster.
+// newGuest returns what describeVM says as values, with the guest's address and its role in the cluster.
 func newGuest(p *planner, g *assess.Guest) *homelabv1.NewGuest {
 	storage, _ := g.Host.Want.Storage(assess.KindDisks)
 	n := &homelabv1.NewGuest{

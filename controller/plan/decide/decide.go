@@ -6,17 +6,17 @@
 // rules never see a decision that heal or --no-restart holds back. A rule that prepares a decision with others asks
 // the policy first. A decision that stops a VM, a k3s or a host also passes the safety check (safety.go).
 //
-// The functions whose names begin with "check" or "refuse" return the reason against something, or the zero Reason.
+// The functions whose names begin with "check" return the reason against something, or the zero Reason.
 // Some add it to a list instead. recheck.go calls them again just before a step is sent.
 //
 // Start with decide.go, which lists the operations, and apply.go, which lists the rules of an apply by priority.
 // Each other file has the rules, operations and checks of one subject:
 //
-//   - All rules: decision, ledger, safety, gate, recovery, recheck, notes.
+//   - All rules: decision, ledger, safety, healthchecks, recovery, recheck, notes.
 //   - The life of a VM: create, adopt, power, restart, return, repair, move, recreate, onlyserver, undo, delete, teardown,
 //     and destruction, which checks every removal of a guest's VM.
 //   - The parts of a VM: settings, addresses, mount, retained (disks), images, snippets, backups, oldstorages.
-//   - k3s: cluster (creating it and giving it up), restore, join, leave, nodes, k3supdate, etcd.
+//   - k3s: cluster (creating it and discarding it), restore, join, leave, nodes, k3supdate, etcd.
 //   - Maintenance: update (of packages), hostupdate, drain.
 package decide
 
@@ -70,7 +70,7 @@ var operations = map[assess.OperationKind]func(*planner, assess.Operation){
 	assess.OpRemoveKernels:    removeKernels,
 }
 
-// All makes the decisions for the request in st.Want.
+// All makes the decisions for the request in st.Desired.
 func All(st *assess.State) Result {
 	p := newPlanner(st)
 	switch op := st.Desired.Operation; {

@@ -23,12 +23,12 @@ type Decision struct {
 	Reason   string         // the cause, in words for people
 	// Becomes is the guest afterwards, if the decision recreates or moves it.
 	Becomes *assess.Guest
-	// Instead may make a recreation needless, or is zero.
+	// Alternative is a fix that may make a recreation unnecessary, or zero.
 	Instead remediation.Way
 	// Gate is set if the decision interrupts a guest that works, and so waits until verify commands have succeeded.
 	Gate  *Gate
-	Doubt FailureRisk // of the guest, if the decision is one of the updates that run one at a time
-	// Pods is set if the decision ends the pods on its guest's Node.
+	Doubt FailureRisk // set if the decision is one of the updates that run one at a time
+	// Pods is set if the decision terminates the pods on its guest's Node.
 	Pods *PodEnd
 	// Safety is set by the ledger if the decision takes something down.
 	Safety *homelabv1.SafetyCheck
@@ -91,7 +91,7 @@ const (
 	Remove     // take a node out of the cluster
 	Expel      // remove the Node and the etcd member of a VM that is gone
 	Clean      // remove the k3s of an old system disk
-	Wipe       // stop the k3s and the applications of a cluster that is given up
+	Wipe       // stop the k3s and the applications of a cluster that is discarded
 	Uninstall  // remove that cluster's state
 	SetAside   // remove the k3s of a guest whose data the cluster cannot use
 	RestartK3s
@@ -166,7 +166,7 @@ type Startup struct {
 	Rejoin string              // if not empty, it joins the cluster, for this reason
 }
 
-// TakesTurn reports whether the decision is an interruption from which the guest comes back. Agents follow a new address
+// TakesTurn reports whether the decision is an interruption from which the guest comes back. Workers follow a new address
 // together, and what a person stops or removes is not expected back.
 func (d *Decision) TakesTurn() bool {
 	switch d.Kind {
@@ -206,10 +206,10 @@ type Details struct {
 	Host  *inventory.Host // the host, if it is not the guest's
 	Via   *assess.Guest   // the server through which the cluster is changed
 	Needs []*Decision     // the decisions that must have ended, such as fetches, templates and rollbacks
-	// AwaitGuests are the guests that must have booted (Init, Restore) or have their new address (Follow).
+	// AwaitGuests are the guests that must have booted (Init, Restore) or have their new address (FollowAddress).
 	AwaitGuests []*assess.Guest
 	Precedes    Kind // the kind of decision that a Soak precedes
-	EtcdFull    bool // etcd takes no writes, so a Defrag or a Restart may pause the quorum, and waits for no Node
+	EtcdFull    bool // etcd accepts no writes, so a Defrag or a Restart may pause the quorum, and waits for no Node
 	Changes     []*homelabv1.Change
 	Moves       []*homelabv1.Change // the mounts whose folders have files
 	Deletes     []string            // the Kubernetes objects that leave the server's manifests
@@ -277,7 +277,7 @@ type MemberRemoval struct {
 type Destruction struct {
 	Loss               *homelabv1.Loss
 	Kept               *homelabv1.KeptDisk // the system disk, if it is retained
-	RollbackDiskVMUUID string              // the VM that already keeps it, after an interrupted run
+	RollbackDiskVMUUID string              // the VM that already retains the disk, after an interrupted run
 	Holder             records.Holder      // the VM that gets the data disks
 }
 
@@ -285,7 +285,7 @@ type Destruction struct {
 type DiskReturn struct {
 	Holder records.Holder
 	Slots  []string
-	Growth []*homelabv1.Change // of those that are smaller than the Spec says
+	Growth []*homelabv1.Change // for the disks that are smaller than the Spec says
 }
 
 // OfflineChanges are changes that are made while the VM is stopped.

@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// deleteGuest destroys a guest for good. Its data disks stay.
+// deleteGuest destroys a guest permanently. Its data disks stay.
 func deleteGuest(p *planner, g *assess.Guest) blocker.Reason {
 	if g.Lost != nil {
 		if g.Stated != nil {
@@ -95,7 +95,7 @@ func forgetGuest(p *planner, g *assess.Guest) blocker.Reason {
 // and after all other work, so each is checked against the voters that etcd has by then.
 
 // deleteDeadServers deletes those of the guests that are dead voters, and returns the others. Dead voters go before the
-// joins, because etcd takes no new server while a voter is down.
+// joins, because etcd accepts no new server while a voter is down.
 func deleteDeadServers(p *planner, guests []*assess.Guest) (rest []*assess.Guest) {
 	var dead []*assess.Guest
 	for _, g := range guests {

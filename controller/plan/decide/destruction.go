@@ -203,8 +203,8 @@ func checkNewVM(p *planner, old *assess.Guest, f *blocker.Reasons) {
 }
 
 // checkNotOnlyCopy returns why a VM that a person wants destroyed may hold the only copy of the cluster's data: it is
-// a server and no cluster is known, or its role is unknown because the cluster does not answer. Nor is an agent
-// destroyed while its cluster may only be out of sight, because it would not be drained.
+// a server and no cluster is known, or its role is unknown because the cluster does not answer. Nor is a worker
+// destroyed while its cluster may only be unobservable, because it would not be drained.
 func checkNotOnlyCopy(p *planner, g *assess.Guest) blocker.Reason {
 	if p.Spec.K3s == nil || g.VM == nil || g.NeverBooted() || g.Record.Recreating {
 		return blocker.Reason{}
@@ -340,7 +340,7 @@ func foreignText(v *homelabv1.Volume) string {
 	return fmt.Sprintf("volume %s (%s) belongs to VMID %d", v.GetVolid(), v.GetSlot(), parse.Owner(v.GetVolid()))
 }
 
-// describeExtraDisks describes what a template, or a VM that keeps an old system disk, holds beside that disk.
+// describeExtraDisks describes what a template, or a VM that retains an old system disk, holds beside that disk.
 // Somebody else put it there, so the VM is not destroyed.
 func describeExtraDisks(vm *homelabv1.VirtualMachine) string {
 	return strings.Join(loss.Lines(loss.Of(vm, diskslot.System)), ", ")

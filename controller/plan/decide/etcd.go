@@ -109,7 +109,7 @@ func checkDefragmentation(p *planner) blocker.Reason {
 // While etcd is full, no Node can report, join, leave or be drained. VMs are still created and started. The only change
 // of k3s is a larger quota.
 
-// noteFullEtcd names the cause of all that waits for etcd, unless the plan ends it or gives the cluster up.
+// noteFullEtcd names the cause of all that waits for etcd, unless the plan ends it or discards the cluster.
 func noteFullEtcd(p *planner) {
 	op := p.Desired.Operation
 	if !p.Cluster.Full() || op.Is(assess.OpDefrag, assess.OpRestore, assess.OpDestroy) || slices.ContainsFunc(p.servers, p.updatesK3s) {

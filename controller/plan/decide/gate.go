@@ -21,15 +21,15 @@ type Gate struct {
 	Via *assess.Guest
 }
 
-// FailureRisk says how likely a guest is to fail a check. The most doubtful guest is updated first, because the update may fix it.
+// FailureRisk says how likely a guest is to fail a check. The guest with the highest risk is updated first, because the update may fix it.
 type FailureRisk int
 
-// The doubts.
+// The values of FailureRisk.
 const (
 	NoDoubt    FailureRisk = iota
-	Unverified             // an earlier run has interrupted it, and has not reached its checks
-	Failed                 // it has failed them
-	Broken                 // it is unhealthy, and may keep a workload down or make k3s.verify fail
+	Unverified             // an earlier run interrupted the guest, and did not reach its checks
+	Failed                 // the guest has failed its checks
+	Broken                 // the guest is unhealthy, and may keep a workload down or make k3s.verify fail
 )
 
 func failureRiskOf(p *planner, g *assess.Guest) FailureRisk {
@@ -298,14 +298,14 @@ func awaitSoak(p *planner, g *assess.Guest, precedes Kind) {
 	}
 }
 
-// The planner sees no pods, so pods that come and go change no plan. It only says where pods end, and where the run waits
-// for their workloads.
+// The planner sees no pods, so pods that come and go change no plan. The plan only marks the steps that terminate pods, and
+// the steps that wait for their workloads.
 
-// PodEnd says how a decision treats the pods that it ends on its guest's Node.
+// PodTermination says how a decision treats the pods that it terminates on its guest's Node.
 type PodEnd struct {
 	// Guarded is false for a repair and for guests stop, which wait for no workload.
 	Guarded bool
-	// KeepsBudgets is true if pods that stay prevent even a restart.
+	// KeepsBudgets is true if pods that cannot be evicted prevent even a restart.
 	KeepsBudgets bool
 	// LostClaims have their volumes on the system disk that the guest loses.
 	LostClaims []string
@@ -344,7 +344,7 @@ func (d *Decision) drains() bool {
 	return d.Kind == Drain || beforeRestart || beforeLeaving
 }
 
-// stopsUndrained reports whether a decision ends the pods of a working Node without a drain, because no other Node could
+// stopsUndrained reports whether a decision terminates the pods of a working Node without a drain, because no other Node could
 // take them, or because a person stops the guest.
 func stopsUndrained(p *planner, d *Decision) bool {
 	inTurn := d.TakesTurn() && (d.Disrupts == StopsVM || d.Kind == MoveFiles)

@@ -148,7 +148,7 @@ func checkHostMaintenance(p *planner, h *inventory.Host) blocker.Reason {
 }
 
 // checkHostReboot returns why a host must not reboot, and whether Kubernetes pauses meanwhile.
-// The inspection has the host's packages only if this part, or an earlier one, installs them.
+// The inspection has the host's packages only if this stage, or an earlier one, installs them.
 func checkHostReboot(p *planner, h *inventory.Host, stop []*assess.Guest) (pauses bool, reason blocker.Reason) {
 	found := p.Desired.Inspection.Hosts[h.Name]
 	if reason := checkNextKernelsOnHost(p, h, stop); reason.Blocks() {
@@ -250,7 +250,7 @@ func verifyReturned(p *planner, op assess.Operation) {
 	var member *assess.Guest
 	for _, g := range guests {
 		if movedByHA(p, g) != "" || (g.Off() && staysOff(p, g)) {
-			continue // the part before has said so
+			continue // the previous stage has added a note
 		}
 		if g.VM == nil || g.Off() {
 			p.noteHost(op.Host, blocker.Refused(g.Name+" is not running after the reboot, so no other host is changed").With(eventLogFix(g)))
@@ -287,8 +287,9 @@ func asUnmanaged(a records.Awaited) assess.UnmanagedGuest {
 	return assess.UnmanagedGuest{VMID: a.VMID, Name: a.Name, Container: a.Container}
 }
 
-// awaitedOn returns what a host's record awaits, without what a person does without. No override applies to the host that
-// reboots: the first stage has removed what was missing before, so the record only has what ran when the command began.
+// awaitedOn returns the instances that a host's record awaits, except those that --despite names. No override applies to the
+// host that reboots: the first stage has removed the instances that were already missing, so the record only lists those that
+// ran when the command began.
 func awaitedOn(p *planner, host string) []records.Awaited {
 	machine := records.HostMachine(host)
 	m := p.Maintenance(machine)
@@ -298,10 +299,10 @@ func awaitedOn(p *planner, host string) []records.Awaited {
 	return m.Awaited
 }
 
-// absence is what has not come back to a host.
+// absentInstances lists the VMs and containers that are not back after a host's reboot.
 type absence struct {
 	missing, delayed []assess.UnmanagedGuest
-	// overdue is true if the time for a missing one is up. left is the time that the slowest still has.
+	// overdue is true if the timeout of a missing instance has expired. left is the longest remaining time.
 	overdue bool
 	left    time.Duration
 }

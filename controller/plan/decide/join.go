@@ -130,7 +130,7 @@ func joinAll(p *planner, guests []*assess.Guest) {
 			continue
 		}
 
-		if d.Departure != nil && d.Departure.Votes() && servers > 1 { // etcd takes no new server while any voter is down
+		if d.Departure != nil && d.Departure.Votes() && servers > 1 { // etcd accepts no new server while any voter is down
 			p.add(Decision{Guest: g, Kind: Expel, Cause: Missing, Details: Details{Departure: d.Departure}})
 		}
 		if hasOldClusterData(g) && !p.has(g, SetAside) && (!hasVote(p, g) || d.Departure != nil) {
@@ -432,7 +432,7 @@ func upgradeHasBegun(p *planner, g *assess.Guest) bool {
 	return begun
 }
 
-// checkCriticalSettings refuses critical settings that no other server has, or will have after this plan. For an agent only
+// checkCriticalSettings refuses critical settings that no other server has, or will have after this plan. For a worker only
 // cluster-cidr counts, which decides the addresses of its Node.
 func checkCriticalSettings(p *planner, g *assess.Guest) blocker.Reason {
 	next := g.Stated

@@ -32,8 +32,8 @@ func (u k3sUpdate) keepsContainers() bool {
 	return known && !slices.ContainsFunc(u.changes, k3s.NeedsNewContainers)
 }
 
-// needsNewK3s reports whether a node's k3s is unhealthy and the Spec has other settings for it. They may be the
-// cure, so they come before any repair and wait for no other node. Another version is no such cure.
+// needsNewK3s reports whether a node's k3s is unhealthy and the Spec has other settings for it. The settings may fix the node,
+// so they come before any repair and wait for no other node. A change of version does not count.
 func needsNewK3s(p *planner, g *assess.Guest) bool {
 	switch {
 	case p.policy.omits(SpecChanged), p.policy.checkPostponed(k3sRestartDecision(g)).Blocks():
@@ -50,7 +50,7 @@ func needsNewK3s(p *planner, g *assess.Guest) bool {
 	})
 }
 
-// k3sRestartDecision is the decision that an update of k3s would be, for the policy.
+// k3sRestartDecision returns the decision that an update of k3s would make, so that the policy can check it.
 func k3sRestartDecision(g *assess.Guest) Decision {
 	return Decision{Guest: g, Kind: Restart, Cause: SpecChanged, Disrupts: RestartsK3s}
 }
@@ -138,7 +138,7 @@ func checkK3sUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change, ne
 		return reason
 	}
 
-	// An agent cannot be recreated before all servers have the new version, so they do not wait for it.
+	// A worker cannot be recreated before all servers have the new version, so they do not wait for it.
 	finishes := g.Want.IsServer() && action.Upgrades(changes) && upgradeHasBegun(p, g)
 	for _, other := range p.UnhealthyMembers {
 		switch c := other.Condition; {

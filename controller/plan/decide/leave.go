@@ -73,7 +73,7 @@ func decideDeparture(p *planner, g *assess.Guest, l cluster.Removal, reason stri
 	return d
 }
 
-// ignoreBudgets reports whether a person lets a guest lose its disk although pods stay, and warns of that.
+// ignoreBudgets reports whether a person lets a guest lose its disk although pods cannot be evicted, and warns of that.
 func ignoreBudgets(p *planner, g *assess.Guest) bool {
 	named := p.Desired.IgnoreBudgets[g.Name]
 	if named {
@@ -102,7 +102,7 @@ func serverFor(p *planner, g *assess.Guest, none string) (*assess.Guest, blocker
 		itself := g != nil && s.Name == g.Name
 		seen := s.VM != nil && s.Host.Obs != nil
 		if itself || !seen || !s.Want.IsServer() {
-			continue // the last case is a server that this plan recreates as an agent
+			continue // the last case is a server that this plan recreates as a worker
 		}
 		reason := checkServerUsable(p, s)
 		if !reason.Blocks() {
@@ -252,7 +252,7 @@ func removeUnreachable(p *planner, g *assess.Guest, why string) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// rejoinGuest takes a guest out of the cluster, removes the cluster's state from it, and joins it as a new member.
+// rejoinGuest takes a guest out of the cluster, removes the cluster's state from the guest, and joins it as a new node.
 func rejoinGuest(p *planner, g *assess.Guest) blocker.Reason {
 	if g.Want.K3s == nil || p.Spec.K3s == nil {
 		return blocker.Refused("the guest is not a cluster node in the Spec")

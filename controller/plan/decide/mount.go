@@ -85,7 +85,7 @@ func noteSkippedMounts(p *planner, g *assess.Guest, reason blocker.Reason) {
 	}
 }
 
-// checkDisksMounted refuses to give up a cluster while k3s could not start again in a server.
+// checkDisksMounted refuses to discard a cluster while k3s could not start again in a server.
 func checkDisksMounted(g *assess.Guest) blocker.Reason {
 	for _, m := range g.Look.GetMounts() {
 		wentWithK3s := m.GetPath() == k3s.StorageDir && !fact.IsYes(g.Look.GetK3S().GetServerData())
@@ -190,7 +190,7 @@ func waitsForMount(g *assess.Guest) bool { return g.Condition.OfK3s() && g.Disks
 // A disk that is mounted at a folder with files gets those files first. That interrupts the guest, so only a person's
 // apply does it.
 
-// mayMoveFiles reports whether the request allows to begin, finish or take back a move.
+// mayMoveFiles reports whether the request may begin, finish or roll back a move of files.
 func mayMoveFiles(p *planner) bool {
 	return p.Desired.Operation == nil && !p.policy.heal && !p.policy.noRestart
 }
@@ -200,8 +200,7 @@ func resumesMove(p *planner, g *assess.Guest) bool {
 	return g.Condition.OfK3s() && len(g.Disks().Moving()) > 0 && mayMoveFiles(p)
 }
 
-// withInterruptedMoves adds a change for each interrupted move whose mount the Spec no longer has. The step that mounts
-// takes such a move back.
+// withInterruptedMoves adds a change for each interrupted move whose mount the Spec no longer has. The mount step rolls such a move back.
 func withInterruptedMoves(g *assess.Guest, changes []*homelabv1.Change) []*homelabv1.Change {
 	moving := g.Disks().Moving()
 	if len(moving) == 0 {

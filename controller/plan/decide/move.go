@@ -54,7 +54,7 @@ func checkMigratable(p *planner, g *assess.Guest) blocker.Reason {
 	return routeOf(p, g, false).Obstacles.Reason()
 }
 
-// refuseMove says why a guest does not move. If the move is refused for good, the guest gets its other settings where it is.
+// refuseMove says why a guest does not move. If the move is refused permanently, the guest gets its other settings where it is.
 func refuseMove(p *planner, g *assess.Guest, reason blocker.Reason) need {
 	if why := checkMigratable(p, g); why.Blocks() && p.Fleet.SamePVE(g.Host, g.Target) {
 		why.Kind = reason.Kind
@@ -138,7 +138,7 @@ func checkMoveByRecreation(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	}
 }
 
-// crossClusterMoveFix returns the fix that takes a VM to a host of another Proxmox cluster. A backup leaves out disks with backup=0 and
+// crossClusterMoveFix returns the fix that takes a VM to a host of another Proxmox cluster. A backup skips disks with backup=0 and
 // still succeeds, so it keeps the old VM.
 func crossClusterMoveFix(g *assess.Guest) remediation.Way {
 	return remediation.Stop.To("to move the VM with its disks", g.Name).
@@ -156,7 +156,7 @@ func migrateGuests(p *planner, needs needs) {
 	}
 }
 
-// migrateGuest has Proxmox move the VM to its Target. A running VM stops for that if its route or its settings require it.
+// migrateGuest has Proxmox move the VM to its Target. A running VM stops for that if its migration or its settings require it.
 // If only a running VM can move, such settings wait for the next apply.
 func migrateGuest(p *planner, g *assess.Guest, cause Cause, why string, settings restartNeed) {
 	d := Decision{Guest: g, Kind: Migrate, Cause: cause, Disrupts: MovesVM, Reason: why, Becomes: assess.Migrated(g)}

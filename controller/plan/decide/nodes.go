@@ -56,7 +56,7 @@ func anyServer(p *planner) *assess.Guest {
 	return nil
 }
 
-// hasOpenNode reports whether a Node that takes pods stays up while the guest is away.
+// hasSchedulableNode reports whether a schedulable Node stays up while the guest is down.
 func hasOpenNode(p *planner, g *assess.Guest) bool {
 	for _, n := range p.Cluster.Nodes {
 		other := p.GuestOfNode(n.GetName())
@@ -68,7 +68,7 @@ func hasOpenNode(p *planner, g *assess.Guest) bool {
 	return false
 }
 
-// DrainLimitText says how long a drain waits for pods that cannot leave.
+// DrainTimeoutText says how long a drain waits for pods that cannot be evicted.
 func DrainLimitText(g *assess.Guest) string {
 	return fmt.Sprintf("continues after %.0fs (timeouts.drain) even if some pods cannot be evicted", cmp.Or(g.Want.Timeouts.Drain, action.DefaultDrain).Seconds())
 }
@@ -249,7 +249,7 @@ func noteNodeSettings(p *planner) {
 }
 
 // finishJoins repeats the joins that were interrupted before the Node had its old settings. Heal does that too, because such a
-// Node takes no pods.
+// Node is unschedulable.
 func finishJoins(p *planner) {
 	for _, g := range p.guests {
 		healthyMember := g.Want.IsK3sNode() && g.Condition.Health == assess.Healthy

@@ -134,7 +134,7 @@ func noteDropped(p *planner) {
 	}
 }
 
-// noteOwnerless notes the guests that --prune or destroy leaves out, because they may be another Spec's.
+// noteOwnerless notes the guests that --prune or destroy skips, because they may be another Spec's.
 func noteOwnerless(p *planner) {
 	const why = "not deleted, because it is unknown which Spec owns this guest"
 	for _, name := range p.Desired.Ownerless {
@@ -255,7 +255,7 @@ func explainNoCluster() blocker.Reason {
 	return blocker.Refused("there is no cluster yet").With(remediation.Apply.To("to create it"))
 }
 
-// withDestroyFlags returns a command with the flags that give up the disks of guests.
+// withDestroyFlags returns a command with the flags that discard the disks of guests.
 func withDestroyFlags(w remediation.Way, purpose string, guests ...string) remediation.Way {
 	w.Purpose = purpose
 	for _, name := range guests {

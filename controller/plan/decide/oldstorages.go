@@ -30,7 +30,7 @@ func noteOldStorages(p *planner) {
 	}
 }
 
-// findOnOldStorages describes those things, by storage.
+// findOnOldStorages describes, by storage, what homelab still has on a host's former storages.
 func findOnOldStorages(p *planner, h *inventory.Host) map[string][]string {
 	left := map[string][]string{}
 	snippets, _ := h.Want.Storage(assess.KindSnippets)

@@ -204,7 +204,7 @@ func warnOfOutage(p *planner, g *assess.Guest) blocker.Reason {
 		"pods on other nodes keep running, but no pods are started or rescheduled")
 }
 
-// awaitAgents waits until the agents that run have found the restored server.
+// awaitAgents waits until the workers that run have found the restored server.
 func awaitAgents(p *planner, restore *Decision) {
 	for _, g := range p.guests {
 		works := g.HasJoined() && g.Situation == assess.Booted && g.Condition.Health != assess.Unhealthy

@@ -23,7 +23,7 @@ func awaitsRejoin(st *assess.State, g *assess.Guest) bool {
 
 func wasNode(g *assess.Guest) bool { return g.Want.IsK3sNode() && g.VM != nil && !g.NeverJoined() }
 
-// explainPendingRejoin is the note about a change that is left to the next apply.
+// explainPendingRejoin returns the note about a change that is left to the next apply.
 func explainPendingRejoin(what string) blocker.Reason {
 	return blocker.Info(what + " is postponed until the node has rejoined the cluster").With(thenApply)
 }

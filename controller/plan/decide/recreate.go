@@ -115,7 +115,7 @@ func addRecreation(p *planner, g *assess.Guest, l cluster.Removal, soaking *asse
 	return p.add(d)
 }
 
-// alternativeToRecreation returns the command that may make a recreation needless, or the zero Way.
+// alternativeToRecreation returns the command that may make a recreation needless, or the zero Fix.
 func alternativeToRecreation(p *planner, g *assess.Guest) remediation.Way {
 	broken := g.Off() || g.Condition.Health == assess.Unhealthy
 	if !broken || p.LeftWithData(g) || p.MissingSystemDisk(g) != nil {
@@ -334,7 +334,7 @@ func changesText(o assess.Outdated) string {
 	return strings.Join(change.RecreateTexts(o.Changes), ", ")
 }
 
-// outdatedText is the reason for the recreation of an outdated guest.
+// outdatedText returns the reason for the recreation of an outdated guest.
 func outdatedText(p *planner, g *assess.Guest, o assess.Outdated) string {
 	otherName := setting.Contains(o.Changes, setting.Image)
 	if !o.Image || otherName {

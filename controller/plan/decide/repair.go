@@ -23,7 +23,7 @@ import (
 // is started or resumed, then reset, and recreated only by name. If only k3s is unhealthy, k3s is restarted first,
 // then the VM is reset, and last it is recreated.
 
-// repair is the answer to an unhealthy guest.
+// repair is the action to take for an unhealthy guest.
 type repair struct {
 	kind    Kind           // Start, Resume, Reset, RestartK3s, Recreate or Nothing
 	instead string         // why the guest is not recreated, if that needs saying
@@ -101,7 +101,7 @@ func repairOrRecreate(p *planner, g *assess.Guest) repair {
 	case keeps == "":
 		return nextRepair(p, g, "", "")
 	case awaitsCluster(p, g) && (recreates || nextRepair(p, g, "", "").kind == Recreate):
-		// With a cluster it would not be repaired in place, so a cluster that is only out of sight must not cause that.
+		// With a cluster it would not be repaired in place, so a cluster that is only unobservable must not cause that.
 		if other := uncheckedNode(p, g); other != nil {
 			return repair{blocked: blocker.Skipped(fmt.Sprintf("cannot determine whether a cluster exists, because %s could not be checked%s",
 				other.Name, blocker.Because(other.Look.GetK3S().GetLooked()))).Below(g.Condition.Text(p.Now)).With(ToWake("to start the existing VM", g))}
@@ -211,7 +211,7 @@ func nextRepair(p *planner, g *assess.Guest, keeps, instead string) repair {
 		remediation.Restart.To("to stop and start it", g.Name), remediation.Recreate.To("to recreate it with a new system disk", g.Name))}
 }
 
-// manualFixes are the fixes for an unhealthy guest that a person must decide about.
+// manualFixes returns the fixes for an unhealthy guest that a user must decide about.
 func manualFixes(g *assess.Guest) []remediation.Way {
 	return []remediation.Way{eventLogFix(g), ToWake("to try again with the current disk", g), remediation.Recreate.To("to recreate it", g.Name)}
 }
@@ -404,7 +404,7 @@ type Escalation struct {
 	Recreations Result
 }
 
-// announceEscalation tells what follows if the plan's repairs do not help. A plan with a rename has another second part.
+// announceEscalation says what follows if the plan's repairs do not help. A plan with a rename has a different second stage.
 func announceEscalation(p *planner) {
 	if !p.Desired.Escalate || slices.ContainsFunc(p.guests, func(g *assess.Guest) bool { return p.has(g, Rename) }) {
 		return

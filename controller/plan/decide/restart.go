@@ -57,7 +57,7 @@ func restartGuests(p *planner, needs needs) {
 	}
 }
 
-// postponeAgents removes the upgrades of agents if a server keeps its old version in this plan. No node may be newer than
+// postponeAgents removes the upgrades of workers if a server keeps its old version in this plan. No node may be newer than
 // a server.
 func postponeAgents(p *planner, needs needs, updates map[string]k3sUpdate) {
 	behind := slices.IndexFunc(p.Servers, func(s *assess.Guest) bool {

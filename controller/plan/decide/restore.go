@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// restoreCluster gives up the cluster as it is. The next plan creates it again from the data of an etcd snapshot.
+// restoreCluster discards the cluster as it is. The next plan creates it again from the data of an etcd snapshot.
 func restoreCluster(p *planner, op assess.Operation) {
 	snap := op.Snapshot
 	outside := func(g *assess.Guest) bool { return g.Want.IsK3sNode() && !g.Record.Lifecycle().InCluster() }

@@ -302,7 +302,7 @@ func whyImmovable(g *assess.Guest) string {
 	return ""
 }
 
-// chooseRollbackDiskVM chooses the VM that keeps the guest's present system disk, or says why there is none.
+// chooseRollbackDiskVM chooses the VM that retains the guest's present system disk, or says why there is none.
 func chooseRollbackDiskVM(p *planner, g *assess.Guest) (kept *homelabv1.KeptDisk, why string) {
 	vmid := p.capacity.VMIDs.RollbackDiskVM(g)
 	disk := g.Disks().System()
@@ -323,7 +323,7 @@ func chooseRollbackDiskVM(p *planner, g *assess.Guest) (kept *homelabv1.KeptDisk
 	return kept, ""
 }
 
-// freeRetainedDisks destroys the retained system disks whose time is over.
+// freeRetainedDisks destroys the retained system disks that have expired.
 func freeRetainedDisks(p *planner) {
 	if p.policy.omits(Cleanup) {
 		return
@@ -406,7 +406,7 @@ func freeNamedPlaceholder(p *planner, op assess.Operation) {
 	}
 }
 
-// checkFreeable returns why a VM that keeps disks must not be destroyed now.
+// checkFreeable returns why a VM that retains disks must not be destroyed now.
 func checkFreeable(p *planner, h *inventory.Host, vm *homelabv1.VirtualMachine) blocker.Reason {
 	switch {
 	case !fact.IsYes(vm.GetReadable()):
@@ -419,7 +419,7 @@ func checkFreeable(p *planner, h *inventory.Host, vm *homelabv1.VirtualMachine) 
 	return cmp.Or(h.Blocked, p.Guard(h.Name, vm))
 }
 
-// freeRetainedDiskNow destroys a retained system disk before its time. It returns nil, with a note, if it does not.
+// freeRetainedDiskNow destroys a retained system disk before it expires. If that is blocked, it adds a note and returns nil.
 func freeRetainedDiskNow(p *planner, k assess.KeptDisk) *Decision {
 	h := p.Fleet.Hosts[k.Host]
 	reason := checkFreeable(p, h, k.VM)
@@ -440,7 +440,7 @@ func freeRetainedDiskNow(p *planner, k assess.KeptDisk) *Decision {
 	return p.add(Decision{Kind: FreeKept, Cause: Requested, Reason: "destroys the old system disk, which is retained in " + assess.KeptText(k.Describe()), Details: Details{Kept: &k}})
 }
 
-// freePlaceholder destroys a placeholder VM with its data disks. It returns nil, with a note, if it does not.
+// freePlaceholder destroys a placeholder VM with its data disks. If that is blocked, it adds a note and returns nil.
 func freePlaceholder(p *planner, h assess.HolderState) *Decision {
 	if reason := checkFreeable(p, p.Fleet.Hosts[h.Host], h.VM); reason.Blocks() {
 		p.noteOn(h.Guest, h.Host, reason.After("the placeholder VM is not deleted: "))

@@ -329,7 +329,7 @@ func needsStop(g *assess.Guest, c *homelabv1.Change) bool {
 	return movesDisk || (g.NotStopped() && change.NeedsStop(c, g.VM.GetHardware()))
 }
 
-// checkDiskRelease returns why a data disk that left the Spec cannot go to the guest's holder.
+// checkDiskRelease returns why a data disk that left the Spec cannot go to the guest's placeholder VM.
 func checkDiskRelease(p *planner, g *assess.Guest, slot string) blocker.Reason {
 	storage := assess.DiskAt(g.VM.GetDisks(), slot).GetStorage()
 	const stays = "\nthe disk stays attached for now; to keep it, add it to the Spec again"
@@ -415,7 +415,7 @@ func protectGuests(p *planner) {
 	}
 }
 
-// renameGuest gives the guest's VM, and the VMs that keep its disks, the new name that the Spec has for it. It reports
+// renameGuest gives the guest's VM, and the VMs that retain its disks, the new name that the Spec has for it. It reports
 // whether that is due. The guest's other changes, such as a move, then follow in the next plan.
 func renameGuest(p *planner, g *assess.Guest) bool {
 	if g.Want.Was == "" {
@@ -478,7 +478,7 @@ func renamePlaceholders(p *planner, g *assess.Guest, r *Renaming) (blocked block
 	return blocked
 }
 
-// checkDiskVMRename returns why a VM that keeps disks cannot be renamed now.
+// checkDiskVMRename returns why a VM that retains disks cannot be renamed now.
 func checkDiskVMRename(p *planner, at inventory.Place) blocker.Reason {
 	switch h := p.Fleet.Hosts[at.Host]; {
 	case h == nil:

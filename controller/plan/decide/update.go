@@ -45,7 +45,7 @@ func updateGuests(p *planner, op assess.Operation) {
 	verifyLeftovers(p)
 }
 
-// downloadUpdates downloads what the later parts install. It leaves the notes to them.
+// downloadUpdates downloads what the later stages install. It leaves the notes to them.
 func downloadUpdates(p *planner, op assess.Operation) {
 	for _, g := range inUpdateOrder(p, op) {
 		if pk := p.Packages(g); assess.HasUpdates(pk) && !checkGuestUpdate(p, g, op, false).Blocks() {
@@ -335,7 +335,7 @@ func checkNextKernelsOnHost(p *planner, h *inventory.Host, stop []*assess.Guest)
 	return blocker.Reason{}
 }
 
-// removeKernels is the last part of an update that has several. A machine that is not well keeps its kernels.
+// removeKernels decides the last stage of an update with several stages. An unhealthy machine keeps its kernels.
 func removeKernels(p *planner, op assess.Operation) {
 	for _, g := range p.guests {
 		kernels := op.Maintenance.Kernels[records.GuestMachine(g.Name)]
@@ -392,7 +392,7 @@ func checkBlockedVersions(p *planner, machine records.Machine, u records.Package
 	return blocker.Reason{}
 }
 
-// warnOfOverrides names the holds that the request ends.
+// warnOfOverrides names the blocked package versions that the request unblocks.
 func warnOfOverrides(p *planner) {
 	op := p.Desired.Operation
 	if op == nil || op.Maintenance == nil {

@@ -16,7 +16,7 @@ type Input struct {
 	Spec    *spec.Spec
 	Hosts   map[string]Observed // may have hosts that the Spec does not list
 	Paused  string              // why all changes are paused; empty when they are not
-	Removed map[string]bool     // the hosts that a person removed for good
+	Removed map[string]bool     // the hosts that a person removed permanently
 	// LastVMIDs are the VMIDs on each host when it last answered.
 	LastVMIDs map[string][]int32
 	// VerifyMark checks whether a VM is the guest that its mark names. If it is nil, no VM is ours.

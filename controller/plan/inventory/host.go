@@ -48,7 +48,7 @@ type Host struct {
 	Obs      *homelabv1.Observation // nil unless the host answers now
 	Blocked  blocker.Reason         // why no step may run on it: a fault or a pause
 	Drained  bool                   // in maintenance, so its guests stay off
-	Removed  bool                   // a person removed it for good; only New sets this
+	Removed  bool                   // a person removed it permanently; only New sets this
 	Bridges  map[string]*homelabv1.Bridge
 	Storages map[string]*homelabv1.Storage
 	VMs      map[int32]*homelabv1.VirtualMachine
@@ -155,7 +155,7 @@ func (h *Host) JustBooted() bool {
 	return up > 0 && up < BootGrace
 }
 
-// SettlesAt returns when a host that has just booted no longer counts as such.
+// BootGraceEnd returns the time at which JustBooted becomes false.
 func (h *Host) SettlesAt(now time.Time) time.Time {
 	return now.Add(BootGrace - time.Duration(h.Obs.GetUptimeSeconds())*time.Second)
 }
@@ -169,8 +169,7 @@ func (h *Host) BootedAfter(t, now time.Time) bool {
 	return up > 0 && now.Add(-up).After(t)
 }
 
-// Look returns the observation from inside a guest on this host. It returns nil if there is none, or if the
-// observation belongs to another VM.
+// GuestProbe returns the probe result of a guest on this host. It returns nil if there is none, or if the result belongs to another VM.
 func (h *Host) Look(guest string, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
 	l := h.Seen.Looked[guest]
 	if l == nil {

@@ -92,7 +92,7 @@ func (w *World) Carry(s *homelabv1.Step, how Outcome) error {
 	return nil
 }
 
-// applyStep does to the world what a step does. before is the guest's record before the step began.
+// applyStep applies the effect of a step to the world. before is the guest's record before the step began.
 func (w *World) applyStep(h *Host, s *homelabv1.Step, before records.Guest, how Outcome) (err error) {
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_AWAIT: // the model has no pods
@@ -395,7 +395,7 @@ func (w *World) runK3sStep(h *Host, s *homelabv1.Step, vm *VM, how Outcome) erro
 			m.Learner = true
 			m.NoNode = true
 		}
-		vm.Active = back || w.number%2 == 0 // the step does not touch a full member
+		vm.Active = back || w.number%2 == 0 // the step does not touch a node that has fully joined
 		return errStep
 	}
 

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// The model plays the controller's store. What it writes there, package records decides.
+// The model simulates the controller's store. Package records decides what is written.
 
 func (w *World) lookup(guest string) (records.Guest, bool) {
 	rec, ok := w.Memory[guest]
@@ -65,7 +65,7 @@ func (w *World) observeAndRecord(last *spec.Spec) assess.Observed {
 	return seen
 }
 
-// BeginRun begins the run of a plan. Carry then takes its steps.
+// BeginRun begins the run of a plan. RunStep then runs its steps.
 func (w *World) BeginRun(p *homelabv1.Plan) {
 	w.dropUnusedRestore()
 	w.run = plan.RunOf(assess.Desired{Fleet: Fleet, Spec: w.Spec, Operation: w.op}, w.Observed(), p)

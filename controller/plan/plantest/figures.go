@@ -44,7 +44,7 @@ type Comparison struct {
 	Lead int
 }
 
-// Run measures both times in turns, so that a busy machine slows both. It fails the test above the bound.
+// Run measures both times alternately, so that a busy machine slows both. It fails the test above the bound.
 func (c Comparison) Run(t *testing.T) {
 	t.Helper()
 	var subjects, references, ratios []float64

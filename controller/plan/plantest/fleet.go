@@ -10,7 +10,7 @@ import (
 const clusterSize = 20
 
 // NewFleet returns a large fleet for benchmarks, with hosts in PVE clusters of 20. Three guests are servers
-// and the rest are agents. The first done guests already run and have joined; the others do not exist yet.
+// and the rest are workers. The first done guests already run and have joined; the others do not exist yet.
 func NewFleet(hosts, guests, done int) *World {
 	s := &spec.Spec{
 		Name: Fleet, Networks: map[string]*spec.Network{"lan": {Name: "lan"}},

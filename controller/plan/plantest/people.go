@@ -62,12 +62,12 @@ func (vm *VM) Pause() {
 	vm.Active = false
 }
 
-// Ask plans a confirmed operation, and runs each step with the outcome Well.
+// RunOperation plans a confirmed operation, and runs each step successfully.
 func (w *World) Ask(op assess.Operation) (*homelabv1.Plan, bool) {
 	return w.AskWith(op, func(*homelabv1.Step) Outcome { return Well })
 }
 
-// AskWith is Ask with the outcomes that how chooses.
+// RunOperationWith is RunOperation with the outcomes that how chooses.
 func (w *World) AskWith(op assess.Operation, how func(*homelabv1.Step) Outcome) (*homelabv1.Plan, bool) {
 	p := w.PlanWith(func(want *assess.Desired) { want.Operation = &op })
 	w.named = op.On()
@@ -79,7 +79,7 @@ func (w *World) AskWith(op assess.Operation, how func(*homelabv1.Step) Outcome) 
 	return p, w.Apply(p, how)
 }
 
-// ApplyNaming is an apply with --destroy, in which each step has the outcome Well.
+// ApplyWithDestroy runs an apply with --destroy, in which each step succeeds.
 func (w *World) ApplyNaming(guest string) *homelabv1.Plan {
 	p := w.PlanWith(func(want *assess.Desired) { want.Destroy = map[string]bool{guest: true} })
 	w.named = []string{guest}
@@ -121,8 +121,8 @@ func (w *World) ApplyNamed(p *homelabv1.Plan, names []string) bool {
 	return w.Apply(p, func(*homelabv1.Step) Outcome { return Well })
 }
 
-// Pass is Watch for more than five minutes, with what happens by itself in that time: etcd's leader promotes a learner
-// that runs and removes one that does not, and the controller records which guests are nodes of the cluster, and which are healthy.
+// PassTime is ObserveFor for more than five minutes, with the automatic changes in that time. etcd's leader promotes a running
+// learner and removes a stopped learner. The controller records which guests are nodes of the cluster, and which are healthy.
 func (w *World) Pass(d time.Duration) {
 	_, _, quorum := w.Quorum()
 	for node, m := range w.Members {

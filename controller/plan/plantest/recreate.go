@@ -45,7 +45,7 @@ func (w *World) addDisk(vm *VM, d *homelabv1.Disk) {
 	w.Data[vm.Guest][slot] = volume
 }
 
-// hasVolume says whether any VM holds a data volume.
+// hasVolume reports whether any VM has a data volume.
 func (w *World) hasVolume(volume string) bool {
 	for _, h := range w.Hosts {
 		for _, vm := range h.VMs {
@@ -200,7 +200,7 @@ func (w *World) cordon(s *homelabv1.Step, m *Member) {
 	m.Cordoned = s.GetAction() == homelabv1.Action_ACTION_DRAIN
 }
 
-// nodeName is the name of a guest's Node, which stays what it was when the guest was created.
+// nodeName returns the name of a guest's Node, which does not change after the guest's creation.
 func (w *World) nodeName(guest string) string {
 	if r := w.Memory[guest]; r.NodeName != "" {
 		return r.NodeName

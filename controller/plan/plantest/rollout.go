@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// configOf is what the Spec wants in the config.yaml of a node.
+// configOf returns the settings that the Spec wants in the config.yaml of a node.
 func (w *World) configOf(g *spec.Guest) map[string]string {
 	return k3s.Comparable(k3s.OfRole(g.K3s.Role, w.Spec.K3s.ConfigOf(g.K3s)))
 }
@@ -77,13 +77,13 @@ func (w *World) labelNode(s *homelabv1.Step, m *Member) {
 	}
 }
 
-// yamlOf is a node's config.yaml.
+// yamlOf returns a node's config.yaml.
 func yamlOf(m *Member) string {
 	config := map[string]string{"node-name": m.Node, "node-ip": m.Address}
 	maps.Copy(config, m.Config)
 	text, err := yaml.Marshal(config)
 	if err != nil {
-		panic(err) // it is a map of texts
+		panic(err) // a map of strings always encodes
 	}
 	return string(text)
 }

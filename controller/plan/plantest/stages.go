@@ -10,13 +10,14 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// The model plays the engine: it runs the stages of an update, and keeps the records of drains.
+// The model simulates the engine: it runs the stages of an update, and keeps the records of drains.
 
 // Watcher sees each plan before it runs, and chooses how its steps end.
 type Watcher interface {
 	// Begin may return the plan with its steps in another order. op is nil for an apply.
 	Begin(op *assess.Operation, p *homelabv1.Plan) *homelabv1.Plan
-	// How gets the reason of the controller's last check against the step, or "". A step that has one fails in any case.
+	// ChooseOutcome returns the outcome of a step. blocked is the reason for which the controller's recheck refuses the step, or
+	// "". A blocked step fails in any case.
 	How(s *homelabv1.Step, blocked string) Outcome
 }
 
@@ -61,8 +62,8 @@ func IsBlocked(p *homelabv1.Plan) bool {
 	return slices.ContainsFunc(p.GetNotes(), func(n *homelabv1.Note) bool { return n.GetGuest() == "" && !slices.Contains(remarks, n.GetKind()) })
 }
 
-// Maintain runs an update or a reboot until a part fails or is held up, and reports whether none was. Unlike the engine it makes no
-// preview, so that each part must refuse by itself.
+// RunMaintenance runs an update or a reboot until a stage fails or is blocked, and reports whether all stages succeeded.
+// Unlike the engine it makes no preview, so that each stage must refuse by itself.
 func (w *World) Maintain(ask plan.MaintenanceRequest, watcher Watcher) bool {
 	seen := w.observeAndRecord(w.Spec)
 	want := w.Desired()

@@ -64,7 +64,7 @@ type Host struct {
 	StaysOff        bool   // it does not come back from a reboot
 	Name, Node, PVE string // PVE is its PVE cluster; empty for none
 	Off, AgentGone  bool
-	PVEGone, Lost   bool // Lost: without quorum
+	PVEGone, Lost   bool
 	NoCorosync      bool // it is without quorum, and its .members names no cluster
 	Paused          bool
 	RootPercent     float64
@@ -108,7 +108,7 @@ type VM struct {
 	HA, Protection   bool
 	Half             bool
 	Mute             bool // the guest does not answer
-	Ruined           bool // it is mute after every start and reset
+	Ruined           bool // the guest is unreachable after every start and reset
 	K3sRuined        bool // its k3s does not start
 	Booted           bool
 	MachineID        string
@@ -144,7 +144,7 @@ type Member struct {
 	NoNode  bool // its Node is not registered yet
 	ID      string
 	Version string
-	// Cordoned is whether its Node takes no new pods.
+	// Cordoned is true if the Node is unschedulable.
 	Cordoned bool
 	// Labels and Taints are those of its Node, Config what is in its config.yaml.
 	Labels, Taints []string
@@ -197,7 +197,7 @@ func factOf(is bool, why string) *homelabv1.Fact {
 	return No(why)
 }
 
-// guest is a guest of the Spec, or one that left it.
+// guest returns a guest of the Spec, or a guest that left the Spec.
 func (w *World) guest(name string) *spec.Guest {
 	if g := w.Spec.Guests[name]; g != nil {
 		return g
@@ -211,12 +211,12 @@ func (w *World) UUID() string {
 	return fmt.Sprintf("00000000-0000-4000-8000-%012d", w.number)
 }
 
-// Mark is the mark of a guest of ours.
+// Mark returns the mark of a guest of ours.
 func (w *World) Mark(guest string, vmid int32, uuid string, generation int32) string {
 	return mark.Make(w.key, Fleet, guest, vmid, uuid, generation)
 }
 
-// Desired is the planner's first argument.
+// Desired returns the planner's first argument.
 func (w *World) Desired() assess.Desired {
 	return assess.Desired{
 		Spec: w.Spec, Fleet: Fleet, Guests: maps.Clone(w.Memory), Cluster: w.Cluster, LastVMIDs: w.Last,
@@ -259,8 +259,7 @@ func (w *World) Watch(d time.Duration) {
 	}
 }
 
-// Make adds a VM of ours for a guest of the Spec, as a finished CREATE would,
-// and remembers it.
+// AddGuestVM adds and records a VM for a guest of the Spec, as a finished CREATE would.
 func (w *World) Make(guest string, vmid int32) *VM {
 	g := w.Spec.Guests[guest]
 	s := &homelabv1.Step{Action: homelabv1.Action_ACTION_CREATE, Guest: guest, Host: g.Host, Vmid: vmid, Generation: 1}

@@ -21,7 +21,7 @@ type healthChecks struct {
 func newHealthChecks(st *assess.State, decisions []*decide.Decision) healthChecks {
 	ga := healthChecks{checks: map[string][]*decide.Decision{}, passed: map[*decide.Decision]bool{}}
 	for _, d := range decisions {
-		if d.Kind == decide.AwaitWorkloads { // what an earlier run has left is awaited by the step that is gated
+		if d.Kind == decide.AwaitWorkloads { // the interrupting step itself waits for the workloads that an earlier run has left
 			ga.checks[d.Guest.Name] = append(ga.checks[d.Guest.Name], d)
 		}
 		if d.Kind != decide.Verify && d.Kind != decide.VerifyCluster {

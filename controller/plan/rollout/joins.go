@@ -2,13 +2,13 @@ package rollout
 
 import "github.com/homeiac/homelab/controller/plan/decide"
 
-// joins chains the joins of servers, because etcd accepts one new member at a time. Agents join side by side, once the
+// joins chains the joins of servers, because etcd accepts one new member at a time. Workers join side by side, once the
 // cluster exists and the last update of its k3s has ended.
 type joins struct {
-	servers, agents   point // what the next server, and every agent, waits for
+	servers, agents   point // what the next server, and every worker, waits for
 	interruptionsOver bool
 	count             int
-	strays            []*Task // a running stray may have the virtual IP, and would take a new member into its own cluster
+	strays            []*Task // a running stray may have the virtual IP, and would join a new node to its own cluster
 }
 
 // point is a milestone of a task, or of none.
@@ -17,8 +17,8 @@ type point struct {
 	until Milestone
 }
 
-// enter places a join, or notes a task that later joins depend on. The first server waits until all interrupted servers
-// are back; without such, for the last update of k3s; without that, for the join of the last recreated node.
+// orderTask orders a join, or records a task that later joins depend on. The first server waits until all interrupted servers
+// are back. If there are none, it waits for the last update of k3s, or else for the join of the last recreated node.
 func (j *joins) enter(q *queue, t *Task) {
 	if !j.interruptionsOver && phaseOf(t.Decision) > migration {
 		j.interruptionsOver = true

@@ -22,9 +22,9 @@ const (
 	check
 	soakBeforeRestart
 	restartDoubtful   // a guest that may fail a check comes first, because the others wait until that passes
-	restartForAddress // servers with a new address come first, so that agents learn it at their own restart
+	restartForAddress // servers with a new address come first, so that workers learn it at their own restart
 	restart
-	restartAgent // agents whose k3s changes come last, because no agent may be newer than a server
+	restartAgent // workers whose k3s changes come last, because no worker may be newer than a server
 	followServer
 	fileMove
 	migration // after all repairs, so that a failed move holds up none

@@ -3,8 +3,8 @@
 // The decisions of one guest are carried out one after the other. Those of different guests run side by side,
 // except for these rules:
 //
-//   - Interruptions happen one at a time, so that two servers are never away at once (turns.go).
-//   - A guest that works is interrupted only after workloads are back, and the verify commands have succeeded (gates.go).
+//   - Interruptions happen one at a time, so that two servers are never away at once (interruptions.go).
+//   - A guest that works is interrupted only after workloads are back, and the verify commands have succeeded (healthchecks.go).
 //   - Servers join one at a time, after every interrupted server is back (joins.go).
 //   - An apply deletes guests one at a time, after all other work. Only a dead voter goes before the joins.
 //   - Checks and the snapshot precede the decisions that they protect (safeguards.go).

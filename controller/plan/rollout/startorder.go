@@ -24,7 +24,7 @@ func (a startPlace) compare(b startPlace) int {
 }
 
 // groupByStartOrder divides tasks into groups, in Proxmox's start order. If the whole cluster goes or comes, its servers are in one group,
-// before all agents: their pods need the API to give back their volumes, and a server exits when it loses its quorum.
+// before all workers: their pods need the API to give back their volumes, and a server exits when it loses its quorum.
 // A NAS comes before the first guest that has a disk on it.
 func groupByStartOrder(st *assess.State, tasks []*Task) (groups [][]*Task) {
 	firstMember := int32(math.MaxInt32)

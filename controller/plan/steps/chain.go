@@ -54,7 +54,7 @@ func (c *chain) addNext(s *homelabv1.Step) *homelabv1.Step {
 // toleratedFailures returns the steps despite whose failure the step after last runs; see decide.RecoveryOrder.
 func (c *chain) toleratedFailures(last string) (ids []string) {
 	b := c.builder
-	if c.Kind == decide.Change && c.Recovery == decide.AfterRecovery { // the change may be the cure
+	if c.Kind == decide.Change && c.Recovery == decide.AfterRecovery { // the change may fix the guest
 		for _, e := range b.entries {
 			if e.step.GetGuest() == c.guest.Name {
 				ids = append(ids, e.step.GetId())

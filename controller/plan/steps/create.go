@@ -49,7 +49,7 @@ func rollBack(c *chain) {
 	c.builder.last[id.GetGuest()] = s.GetId()
 }
 
-// renameGuest writes the new name into the guest's VM, and then into the VMs that keep its disks.
+// renameGuest writes the new name into the guest's VM, and then into the VMs that retain its disks.
 func renameGuest(c *chain) {
 	r := c.Renaming
 	if r.VM {

@@ -58,7 +58,7 @@ func destroyReason(c *chain) string {
 	return reason
 }
 
-// freeRetainedDisk destroys the VM that keeps an old system disk.
+// freeRetainedDisk destroys the VM that retains an old system disk.
 func freeRetainedDisk(c *chain) {
 	k := c.Kept
 	s := addFreeStep(c, k.Host, k.Kept.Guest, k.VM, c.Reason)
@@ -76,7 +76,7 @@ func freePlaceholder(c *chain) {
 	addFreeStep(c, h.Host, h.Guest, h.VM, reason)
 }
 
-// addFreeStep adds the destruction of a VM that keeps disks of a guest. It waits for no step of the guest.
+// addFreeStep adds the destruction of a VM that retains disks of a guest. It waits for no step of the guest.
 func addFreeStep(c *chain, host, guest string, vm *homelabv1.VirtualMachine, reason string) *homelabv1.Step {
 	return c.add(&homelabv1.Step{
 		Id: fmt.Sprintf("free/%s/%s/%d", host, guest, vm.GetVmid()), Action: homelabv1.Action_ACTION_FREE, Guest: guest, Host: host, Reason: reason,

@@ -77,7 +77,7 @@ func removeFromCluster(c *chain) {
 	mountAndRejoin(c)
 }
 
-// wipeGuest stops the k3s of a cluster that is given up. A stopped guest is started for that.
+// wipeGuest stops the k3s of a cluster that is discarded. A stopped guest is started for that.
 func wipeGuest(c *chain) {
 	returnDisks(c)
 	startGuest(c, "to remove the old cluster's data")

@@ -9,8 +9,8 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 )
 
-// restartGuest drains a node, updates its k3s, restarts its VM, and lets pods onto it again. Each part is optional.
-// A guest that moves is migrated between its stop and its start.
+// restartGuest drains a node, updates its k3s, restarts its VM, and uncordons the node. Each of these is optional. A guest
+// that moves is migrated between its stop and its start.
 func restartGuest(c *chain) {
 	r := c.Restarting
 	defer tolerateFailedLiveChanges(c)
@@ -78,7 +78,7 @@ func updateK3s(c *chain) {
 	s.Deletes = c.Deletes
 }
 
-// drainForRestart drains the Node of a guest that keeps everything, so pods that stay do not stop the plan.
+// drainForRestart drains the Node of a guest that keeps everything, so pods that cannot be evicted do not stop the plan.
 func drainForRestart(c *chain, server *assess.Guest) {
 	s := drainNode(c, server)
 	s.Restarts = true

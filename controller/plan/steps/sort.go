@@ -38,8 +38,8 @@ func compareSteps(a, b entry) int {
 	return cmp.Or(a.urgency-b.urgency, a.order-b.order, a.rank-b.rank, strings.Compare(a.step.GetId(), b.step.GetId()))
 }
 
-// inRunOrder sorts the steps topologically. Of the steps that are ready, it takes the first by compare. added
-// holds entry.added by id.
+// inRunOrder sorts the steps topologically. Of the steps that are ready, it takes the first by compareSteps. added holds
+// entry.added by id.
 func inRunOrder(entries []entry, added map[string]int) []*homelabv1.Step {
 	slices.SortFunc(entries, compareSteps)
 	index := make([]int, len(entries))

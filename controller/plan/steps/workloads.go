@@ -5,7 +5,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 )
 
-// markPodEnd marks the step of a chain at which the pods of its guest end: the drain, or else the stop.
+// markPodTermination marks the step of a chain that terminates the pods of its guest: the drain, or else the stop.
 func markPodEnd(c *chain) {
 	if c.Pods == nil {
 		return

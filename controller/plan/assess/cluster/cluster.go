@@ -46,7 +46,7 @@ type State struct {
 	// SplitServers then has one server of each, and the other fields describe only the first cluster.
 	Split        string
 	SplitServers []string
-	// Rejected are the servers of the cluster that a person gives up with hlctl k3s rejoin.
+	// Rejected are the servers of the cluster that a person discards with hlctl k3s rejoin.
 	Rejected []string
 	// Found lists the guests that have k3s data or a running k3s. Any entry means that a cluster exists.
 	Found []string
@@ -57,8 +57,7 @@ type State struct {
 	// Space is the database that is nearest to its quota; nil if unknown. Alarms are etcd's alarms, sorted.
 	Space  *homelabv1.EtcdSpace
 	Alarms []string
-	// VIPAnswers is yes when a server reached the API at the virtual IP, and nil if none tried. VIPHolder is a
-	// guest that has that address.
+	// VIPAnswers is yes when a server reached the API at the virtual IP, and nil if none tried. VIPOwner is a guest that has the virtual IP.
 	VIPAnswers *homelabv1.Fact
 	VIPHolder  string
 	// KubeVIPs are the user's own kube-vips; see NodesView.kube_vips.
@@ -71,7 +70,7 @@ type State struct {
 	datastoreOn Answer // the server that reported Datastore
 }
 
-// Of merges the answers of the fleet's cluster (see choose), and that of an existing server, which may be nil. A Node
+// Of merges the answers of the fleet's cluster (see chooseAnswers), and that of an existing server, which may be nil. A Node
 // is Ready only if no server says otherwise. An etcd member is healthy if any server reached it, and a learner if any
 // server says so. With ownCNI, a Node that lacks only its CNI counts as Ready.
 func Of(answers []Answer, existing *homelabv1.K3SLook, ownCNI bool) *State {

@@ -21,7 +21,7 @@ type Answer struct {
 	Look *homelabv1.K3SLook
 	// Old is true if the records prove that the guest's data is not that of the fleet's cluster.
 	Old bool
-	// Rejoins is true if a person wants the guest to join again. That gives up its cluster, if there are several.
+	// Rejoins is true if a person wants the guest to join again. That discards its cluster, if there are several.
 	Rejoins bool
 }
 
@@ -83,7 +83,7 @@ func groupByCluster(answers []Answer) (all []group) {
 	return all
 }
 
-// chooseAnswers returns the answers that describe the fleet's cluster. It leaves out each cluster that only servers with old
+// chooseAnswers returns the answers that describe the fleet's cluster. It skips each cluster that only servers with old
 // data answer for. If several remain, it sets Split and returns the answers of the first.
 func (c *State) chooseAnswers(answers []Answer) []Answer {
 	all := slices.DeleteFunc(groupByCluster(answers), func(g group) bool { return !slices.ContainsFunc(g, func(a Answer) bool { return !a.Old }) })

@@ -56,8 +56,8 @@ const (
 	Stray     Membership = "stray"     // its k3s has data that the cluster cannot use
 )
 
-// Membership returns the guest's membership and the reason. If the API does not answer, the result is Unknown,
-// never None. So it is while etcd is full, because no Node can then change.
+// Membership returns the guest's membership and the reason. If the API does not answer, the result is Unknown, never None. The
+// result is also Unknown while etcd is full, because no Node can change then.
 func (c *State) Membership(g Guest) (Membership, string) {
 	if c.Lost != "" {
 		return Unknown, "the cluster is lost"

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// MayJoin returns the reason why no server or agent may join now, or the zero Reason.
+// CheckJoin returns the reason why no server or worker may join now, or the zero Reason.
 func (c *State) MayJoin() blocker.Reason {
 	switch {
 	case c.Split != "":
@@ -32,7 +32,7 @@ func (c *State) MayJoin() blocker.Reason {
 	return blocker.Reason{}
 }
 
-// AwaitLearner is the fix while etcd has a learner. k3s removes one that does not continue.
+// AwaitLearnerFix is the fix while etcd has a learner. k3s removes a learner that makes no progress.
 var AwaitLearner = remediation.Wait(time.Time{}, "run the command again in 5 minutes")
 
 // OtherLearner returns a reason if another server is a learner. etcd allows one learner at a time, so g may
@@ -50,7 +50,7 @@ func (c *State) OtherLearner(g Guest) blocker.Reason {
 type Removal struct {
 	Node   *homelabv1.Node       // nil for none
 	Member *homelabv1.EtcdMember // nil for none
-	// Left counts the voters afterwards. Arithmetic says that the quorum is kept, for a voter that may leave.
+	// Remaining counts the voters after the removal. QuorumText says that the quorum is kept, for a voter that may leave.
 	Left       Tally
 	Arithmetic string
 	// First is true if the guest is one of two healthy servers. Stopping it would lose the quorum that its removal

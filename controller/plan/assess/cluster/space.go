@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// Full reports whether etcd has a quorum, but takes no writes because a database has reached its quota.
+// Full reports whether etcd has a quorum, but accepts no writes because a database has reached its quota.
 func (c *State) Full() bool { return slices.Contains(c.Alarms, k3s.AlarmNoSpace) }
 
 // MayWrite returns why nothing in Kubernetes can be changed although etcd answers, or the zero Reason.
