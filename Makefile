@@ -5,11 +5,11 @@ VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unkn
 BIN     := $(CURDIR)/bin
 LDFLAGS := -s -w -X github.com/homeiac/homelab/internal/sys/version.version=$(VERSION)
 
-# Programs, tests and linters compile with the same settings, so each uses what another has compiled, also in another
-# checkout. grpcnotrace leaves out gRPC's debug pages, which nothing serves. A -tags of a command must repeat it.
+# Programs, tests and linters compile with the same settings, so that they share the build cache, also across
+# checkouts. grpcnotrace omits gRPC's unused debug pages. A command with its own -tags must repeat that tag.
 export CGO_ENABLED := 0
 export GOFLAGS := $(GOFLAGS) -trimpath -tags=grpcnotrace
-# What make test-deps has installed. Mosquitto is in /usr/sbin.
+# Add the programs that make test-deps installs. Mosquitto is in /usr/sbin.
 export PATH := $(BIN)/deps/bin:$(PATH):/usr/sbin
 
 BUF_VERSION                := v1.75.0
@@ -44,19 +44,19 @@ all: generate lint test test-long
 build:
 	go build -ldflags '$(LDFLAGS)' -o bin/ ./cli/hlctl ./agent/hl-agent ./controller/hl-controller ./lab/hl-lab
 
-# Into dist/: the package for Proxmox VE hosts, and hlctl for this machine, alone and with that package.
+# Build into dist/: the package for Proxmox VE hosts, and hlctl for this machine, both alone and with that package.
 dist: $(NFPM)
 	VERSION='$(VERSION)' deploy/packages/build.sh
 
-# All that is released, for every platform, with bills of materials.
+# Build all release files for every platform, with bills of materials.
 dist-all: $(NFPM) $(CYCLONEDX_GOMOD)
 	VERSION='$(VERSION)' deploy/packages/build.sh all
 
-# A release on GitHub, of what dist-all has built from a tag.
+# Create a GitHub release from the files that dist-all built from a tag.
 publish:
 	VERSION='$(VERSION)' deploy/packages/publish.sh
 
-# hlctl below PREFIX, with the package that hlctl hosts add installs on a host.
+# Install hlctl below PREFIX, with the package that hlctl hosts add installs on a host.
 PREFIX := $(if $(filter 0,$(shell id -u)),/usr/local,$(HOME)/.local)
 install: dist
 	PREFIX='$(PREFIX)' deploy/packages/install.sh
@@ -65,28 +65,28 @@ uninstall:
 	rm -f '$(PREFIX)'/bin/hlctl '$(PREFIX)'/lib/homelab/hlctl '$(PREFIX)'/lib/homelab/homelab_*.deb \
 		'$(PREFIX)'/share/man/man1/hlctl.1 '$(PREFIX)'/share/man/man1/hlctl-*.1 '$(PREFIX)'/share/bash-completion/completions/hlctl
 
-# dist, built in two folders, must give the same bytes, and be whole. dist-check-all does that for dist-all.
+# Check that dist is complete, and identical when built in two folders. dist-check-all checks dist-all.
 dist-check: build $(NFPM) $(GOTESTSUM)
 	deploy/packages/twice.sh dist -skip '$(release_check)'
 
 generate: $(BUF) $(PROTOC_GEN_GO) $(PROTOC_GEN_GO_GRPC)
 	bin/buf generate
 
-# Fails when gen/ is not what the protos give: changed, missing or left over.
+# Fails if a file in gen/ is outdated, missing or left over.
 check-generated: generate
 	git diff --exit-code -- gen
 	@left=$$(git ls-files --others --exclude-standard -- gen); \
 	if [ -n "$$left" ]; then echo "generated but not checked in:"; echo "$$left"; exit 1; fi
 
-# Fails when the protos break a release.
+# Fails if the protos are incompatible with a release.
 check-breaking: $(BUF)
 	proto/breaking.sh
 
-# The programs of the oldest and the newest release, in bin/releases/. A test that needs another release builds that one itself.
+# Build the oldest and the newest release into bin/releases/. A test that needs another release builds it.
 releases:
 	for commit in $$(grep '^[0-9a-f]' test/releases.txt | sed -n '1p;$$p'); do test/build-release.sh $$commit || exit; done
 
-# The library of the web pages, as npm has it.
+# The JavaScript library of the web pages, unmodified from npm.
 IDIOMORPH := idiomorph@0.8.0
 IDIOMORPH_SHA256 := 4cbd535caf7663a51eda9bce6595371c384fc430d54b8d414e29a61167f19f96
 web-assets:
@@ -95,13 +95,13 @@ web-assets:
 	echo '$(IDIOMORPH_SHA256)  '"$$dir"/package/dist/idiomorph.min.js | sha256sum --check --quiet && \
 	cp "$$dir"/package/dist/idiomorph.min.js internal/present/web/static/idiomorph.js
 
-# The pictures of docs/reference/monitoring.md, from a lab. Needs Chromium.
+# Take the screenshots of docs/reference/monitoring.md in a lab. Needs Chromium.
 screenshots: build
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && mkdir -p docs/images && \
 	SCREENSHOTS="$$dir" go test -tags grpcnotrace,e2e -count 1 -run '^TestDashboardFollows' ./test/e2e && \
 	for scheme in light dark; do cp "$$dir/problem-1440-$$scheme.png" "docs/images/dashboard-$$scheme.png"; done
 
-# Packages that only tests use. Functions in them need no program that calls them. cli/selftest is none.
+# Packages that only tests use, so no program needs to call their functions. The pattern excludes cli/selftest.
 test_support := ^(test|[^:]*[^f]test|lab/wan)/
 
 # A script without a #! line is sent to sh as text.
@@ -129,13 +129,13 @@ named = ^($(shell grep '^Test' $(1) | paste -sd '|' -))$$
 long = $(call named,test/long.txt)
 release_check = $(call named,test/release-check.txt)
 
-# Random tests try the same each time, so that only a change can fail them; make nightly tries others.
+# Random tests use a fixed seed, so that only a code change can make them fail. make nightly uses other seeds.
 test test-race test-long: export RAPID_SEED = 1
 # The compiler, the linker and the linters are faster when they collect garbage less often. For tests, see test/thrifty.sh.
 build tools releases lint fuzz dist-check: export GOGC = 400
 
 # unit_tests NAME, A COMMAND THAT LISTS PACKAGES, FLAGS. Tests of the lab wait a lot, so more than one package for each core runs at once.
-# The timeout only ends a test that hangs: a package that starts first shares the cores with all others.
+# The timeout is only meant for tests that hang. It is long because the first package shares the cores with all others.
 unit_tests = test/run.sh $(1) --format pkgname --packages "$$($(2) | tr '\n' ' ')" -- -vet=off -p 4 -timeout 30m $(3)
 # These packages take longest, and mostly wait. They start first, so that none of them runs alone at the end.
 all_packages := go list ./controller ./lab/pve ./agent/driver/proxmox ./agent ./test ./agent/image ./...
@@ -146,7 +146,7 @@ test: $(GOTESTSUM)
 	@echo "The tests take about three minutes on 2 cores, and longer if Go must compile first. Longer ones: make e2e"
 	@$(call unit_tests,test,$(all_packages),-skip '$(long)')
 
-# The hosts and guests under the agent's tests run without the detector, which the lab's own tests apply to them.
+# The agent's tests run simulated hosts and guests without the race detector. The lab's own tests cover them with it.
 test-race: export HOMELAB_SIMULATOR = $(BIN)/hl-lab
 test-race: export GORACE = atexit_sleep_ms=0
 test-race: build $(GOTESTSUM)
@@ -156,7 +156,7 @@ long_packages = grep -rlE --include '*_test.go' '^func $(long:^%$$=%)\b' . | sed
 test-long: $(GOTESTSUM)
 	@$(call unit_tests,test-long,$(long_packages),-run '$(long)')
 
-# Each disruptive command and each handler of the agent, with one fault at each step and call in turn.
+# Test each disruptive command and each handler of the agent, with a fault injected at each step and call in turn.
 sweep: export SWEEP = all
 sweep: $(GOTESTSUM)
 	@$(call unit_tests,sweep,go list ./agent ./controller,-count 1 -run '^TestSweep')
@@ -219,7 +219,7 @@ bench-kubernetes: kubernetes-programs
 ci:
 	.ci/run
 
-# What CI leaves out. Each part is a target, so that a run can be continued.
+# The checks that CI skips. Each part is a target, so that an interrupted run can be continued.
 release_parts := sweep e2e-faults-A-Q e2e-faults-R e2e-faults-S-Z e2e-releases e2e-slow \
 	e2e-kubernetes-A-S e2e-kubernetes-T-Z e2e-kubernetes-rolling dist-check-all
 release-check: export NO_SKIPS = 1
@@ -253,7 +253,7 @@ nightly: $(GOTESTSUM)
 vulncheck: $(GOVULNCHECK)
 	bin/govulncheck ./...
 
-# One line per figure. A figure that misses its bound fails. RUN=PATTERN selects tests.
+# Print one line per benchmark, and fail if a result exceeds its bound. RUN=PATTERN selects tests.
 bench: build
 	go test -tags grpcnotrace,bench,e2e -vet=off -count 1 -timeout 45m -p 1 -v -run '^TestBench.*($(RUN))' \
 		./test ./test/e2e ./controller/plan ./controller/resolve ./controller ./controller/store ./internal/link/gossip
@@ -279,7 +279,7 @@ demo:
 demo-as-nobody: build
 	test/as-nobody.sh
 
-# The validation scenarios, each from nothing.
+# Run the validation scenarios, each in a new lab.
 scenarios: build
 	test/thrifty.sh bin/hl-lab demo
 

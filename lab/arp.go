@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/node"
 )
 
-// ARP is the program usr/sbin/lab-arp of a host, which its agent runs in place of sending ARP probes. It prints the
+// ARP implements the program usr/sbin/lab-arp of a host, which its agent runs in place of sending ARP probes. It prints the
 // address and the MAC of each machine that answers on the bridge that argv names. The lab has no VLANs.
 func ARP(argv []string, stdout, stderr io.Writer) int {
 	if len(argv) != 2 {

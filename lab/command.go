@@ -19,15 +19,14 @@ type exitError int
 
 func (e exitError) Error() string { return fmt.Sprintf("exit %d", int(e)) }
 
-// ExitCode tells the exit code that an error of the command asks for, when it
-// asks for one and nothing more is to be said.
+// ExitCode returns the exit code that err carries, if any. Such an error needs no message.
 func ExitCode(err error) (int, bool) {
 	var e exitError
 	ok := errors.As(err, &e)
 	return int(e), ok
 }
 
-// Command is the hl-lab command line.
+// Command returns the hl-lab command line.
 func Command() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "hl-lab",
@@ -114,7 +113,7 @@ DIR/homelab-N.yaml beside it when hosts were added).`,
 	return cmd
 }
 
-// awaitEnd returns when ctx ends or somebody else has ended the lab.
+// waitUntilStopped returns when ctx is cancelled or another process has stopped the lab.
 func (l *Lab) awaitEnd(ctx context.Context) {
 	for sleep.For(ctx, time.Second) {
 		if list, err := l.listProcesses(l.Dir); err == nil && len(withoutCallers(list)) == 0 {
@@ -195,8 +194,8 @@ func tourCommand() *cobra.Command {
 	}
 }
 
-// furnishCommand makes a lab whose hosts are machines by themselves: nothing is started,
-// and each machine makes its host with hl-lab host --own.
+// furnishCommand writes the files of a lab whose hosts are separate machines. It starts nothing:
+// each machine sets itself up with hl-lab host --own.
 func furnishCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "furnish --dir DIR --net A.B.C", Hidden: true, Args: cobra.NoArgs}
 	dir := dirFlag(cmd)

@@ -18,8 +18,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// scenario is one of the demo's stories, in a lab of its own that is made from
-// nothing.
+// scenario is one part of the demo. Each scenario runs in a new lab.
 type scenario struct {
 	name  string
 	says  string // what it shows
@@ -165,7 +164,7 @@ type callResult struct {
 	exit           int
 }
 
-// unexpectedError is the error of a command that should have ended otherwise.
+// unexpectedError returns the error for a command with an unexpected result.
 func (c callResult) unexpectedError() error {
 	return fmt.Errorf("%s: exit %d, expected 0\n%s%s", strings.Join(c.argv, " "), c.exit, c.stdout, c.stderr)
 }
@@ -193,7 +192,7 @@ func (d *demo) call(ctx context.Context, program string, args ...string) (callRe
 	return c, nil
 }
 
-// hlctl runs hlctl, which must end well.
+// hlctl runs hlctl, which must succeed.
 func (d *demo) hlctl(ctx context.Context, args ...string) (callResult, error) {
 	c, err := d.call(ctx, "hlctl", append([]string{"--config", d.path("hlctl.yaml")}, args...)...)
 	if err == nil && c.exit != 0 {
@@ -204,7 +203,7 @@ func (d *demo) hlctl(ctx context.Context, args ...string) (callResult, error) {
 
 func (d *demo) specPath() string { return d.path("homelab.yaml") }
 
-// apply makes what the Spec says.
+// apply applies the Spec.
 func (d *demo) apply(ctx context.Context, spec string) (callResult, error) {
 	return d.hlctl(ctx, "apply", "-f", spec, "--yes")
 }
@@ -242,8 +241,7 @@ type memberLine struct {
 	Healthy bool   `json:"healthy"`
 }
 
-// waitUntilHealthy waits until all n guests are healthy and the servers among them are the
-// cluster's voters, all healthy, and nobody else.
+// waitUntilHealthy waits until all n guests are healthy, and etcd's voters are exactly the servers and all healthy.
 func (d *demo) waitUntilHealthy(ctx context.Context, n int) error {
 	last := errors.New("nothing was seen")
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(300 * time.Millisecond) {
@@ -298,7 +296,7 @@ func (c programCall) String() string {
 	return fmt.Sprintf("%s: %s %s", c.Host, filepath.Base(c.Argv[0]), strings.Join(c.Argv[1:], " "))
 }
 
-// programCalls are all calls of simulated programs so far.
+// programCalls returns all calls of simulated programs so far.
 func (d *demo) programCalls() ([]programCall, error) {
 	data, err := os.ReadFile(d.path("calls.jsonl"))
 	if errors.Is(err, os.ErrNotExist) {

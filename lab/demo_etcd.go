@@ -15,8 +15,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// cluster is the demo's own probe of the etcd of the simulated k3s, past everything
-// that is being shown.
+// cluster probes the etcd of the simulated k3s directly, without using the product.
 type cluster struct {
 	tls   *tls.Config
 	all   []string // endpoints of the three servers, by address
@@ -51,7 +50,7 @@ func (c *cluster) dial(endpoints ...string) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{Endpoints: endpoints, TLS: c.tls, Logger: c.quiet, DialTimeout: time.Second})
 }
 
-// nodeObject is what is looked at of a Node.
+// nodeObject has the fields of a Node that the demo reads.
 type nodeObject struct {
 	Meta struct {
 		UID string `json:"uid"`
@@ -98,7 +97,7 @@ func (c *cluster) members(ctx context.Context) ([]*etcdserverpb.Member, error) {
 }
 
 const (
-	// sampleEvery is how often the quorum is looked at.
+	// sampleInterval is how often the quorum is checked.
 	sampleEvery = 250 * time.Millisecond
 	// sampleTimeout bounds one probe of one etcd member.
 	sampleTimeout = 2 * time.Second
@@ -106,9 +105,8 @@ const (
 	leaderless = 20 * time.Second
 )
 
-// watchQuorum samples the etcd members that are not at the broken address until the function it
-// returns is called, which tells whether they ever lost the quorum: fewer of the
-// voters answered than it takes, or nothing could be read for longer than an election.
+// watchQuorum samples all etcd members except the one at the broken address, until stop is called. stop returns an error if
+// the quorum was ever lost: too few voters answered, or reads failed for longer than an election takes.
 func (c *cluster) watchQuorum(ctx context.Context, broken string) (stop func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -160,8 +158,8 @@ func (c *cluster) watchQuorum(ctx context.Context, broken string) (stop func() e
 	}
 }
 
-// sampleVoters counts the voters that answer among the others. Whether etcd can be read is
-// told apart: during an election it cannot, and has its quorum.
+// sampleVoters counts the other voters that answer. It reports separately whether etcd can be read, because reads fail
+// during an election although etcd has its quorum.
 func sampleVoters(ctx context.Context, others []*clientv3.Client) (read bool, err error) {
 	answered := 0
 	voters := 0

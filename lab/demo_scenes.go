@@ -14,7 +14,7 @@ import (
 	"strings"
 )
 
-// vmConfigs are the VMs' files of all hosts, by host and VMID.
+// vmConfigs returns the VM configurations of all hosts, by host and VMID.
 func (d *demo) vmConfigs() (map[string]string, error) {
 	all := map[string]string{}
 	for _, host := range d.HostNames() {
@@ -199,7 +199,7 @@ func (d *demo) joinCluster(ctx context.Context) error {
 	return err
 }
 
-// guestDirs are the folders with the files of all guests.
+// guestDirs returns the folders with the files of all guests.
 func (d *demo) guestDirs() ([]string, error) {
 	var list []string
 	for _, host := range d.HostNames() {
@@ -212,8 +212,8 @@ func (d *demo) guestDirs() ([]string, error) {
 	return list, nil
 }
 
-// checkTokenNotLeaked looks for the token's password in every file of the lab: it may stand in
-// k3s's own folders of the guests, and for root beside the hosts' snapshots.
+// checkTokenNotLeaked searches every file of the lab for the token's password. It is allowed only in k3s's own folders
+// in the guests, and in files for root beside the hosts' snapshots.
 func (d *demo) checkTokenNotLeaked(token []byte, trees []string) error {
 	_, password, ok := bytes.Cut(bytes.TrimSpace(token), []byte("::server:"))
 	if !ok || len(password) < 16 {

@@ -10,8 +10,7 @@ import (
 	"strings"
 )
 
-// stuckCase is one way in which a guest gets stuck, with words of which apply must say
-// one.
+// stuckCase is a fault that makes a guest get stuck. The output of apply must contain one of the words.
 type stuckCase struct {
 	fault, guest string
 	words        []string
@@ -24,8 +23,7 @@ var breakings = []stuckCase{
 	{"guest-crash", "k3s-2", []string{"crashed", "process", "stopped", "gone"}},
 }
 
-// stuckVM breaks servers one after the other; one apply each time makes the cluster
-// whole again.
+// stuckVM breaks one server after the other. A single apply must repair the cluster each time.
 func (d *demo) stuckVM(ctx context.Context) error {
 	text, err := os.ReadFile(d.specPath())
 	if err != nil {
@@ -96,7 +94,7 @@ type guestProperties struct {
 	host, address   string
 	vmid            int
 	mac, uuid, size string
-	mark, node      string // must not stay
+	mark, node      string // must change
 	member          uint64
 	members         int
 }

@@ -86,11 +86,11 @@ func TestDemoListsScenariosAndReportsFailures(t *testing.T) {
 		t.Errorf("scenarios = %q, want %q", got, want)
 	}
 
-	t.Setenv("TMPDIR", t.TempDir()) // what a failure keeps goes with the test
+	t.Setenv("TMPDIR", t.TempDir()) // removes the folder that a failed scenario leaves
 	var out strings.Builder
 	expect.ErrorText(t, "the call", Demo(context.Background(), t.TempDir(), &out, "joins"), "hl-lab demo --help")
 
-	// Without its programs each fails, says why, and so does the whole.
+	// Without the programs, each scenario fails with a reason, and Demo returns an error.
 	if err := Demo(context.Background(), t.TempDir(), &out, "join"); err == nil {
 		t.Error("Demo succeeded without its programs, want an error")
 	}

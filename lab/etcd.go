@@ -18,11 +18,10 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 )
 
-// EtcdEndpoint is where the controllers' shared etcd listens.
+// EtcdEndpoint returns where the controllers' shared etcd listens.
 func (l *Lab) EtcdEndpoint() string { return net.JoinHostPort(l.etcdAddress(), fmt.Sprint(etcdPort)) }
 
-// RunEtcd is the external etcd that several controllers share, until ctx ends.
-// Clients need a certificate.
+// RunEtcd runs the external etcd that several controllers share, until ctx is cancelled. Clients need a certificate.
 func (l *Lab) RunEtcd(ctx context.Context) error {
 	cfg := embed.NewConfig()
 	cfg.Name = "lab"

@@ -102,7 +102,7 @@ func (l *Lab) Fault(kind, target string, values ...string) error {
 	return nil
 }
 
-// offValue takes no value, or off.
+// parseOff accepts either no value or "off".
 func offValue(values []string) (off bool, err error) {
 	off = len(values) == 1 && values[0] == "off"
 	if len(values) > 0 && !off {
@@ -257,13 +257,12 @@ func (l *Lab) findGuest(name string) (host string, vmid int, err error) {
 	return host, vmid, nil
 }
 
-// QM is an administrator's hand on a host: it runs qm there and returns its
-// exit code. When ctx ends, qm is asked to end.
+// QM runs qm on a host as an administrator, and returns its exit code. When ctx is cancelled, qm is asked to terminate.
 func (l *Lab) QM(ctx context.Context, host string, args []string, stdin *os.File, stdout, stderr io.Writer) int {
 	return l.runAs(ctx, "admin", host, "qm", args, stdin, stdout, stderr)
 }
 
-// runAs is QM for any program in /usr/sbin, and for any caller, whom calls.jsonl names.
+// runAs is like QM for any program in /usr/sbin, and for any caller, whom calls.jsonl names.
 func (l *Lab) runAs(ctx context.Context, hand, host, program string, args []string, stdin *os.File, stdout, stderr io.Writer) int {
 	if _, err := l.hostIndex(host); err != nil {
 		fmt.Fprintln(stderr, "hl-lab:", err)

@@ -62,7 +62,7 @@ func (l *Lab) faultGuestConsole(target string, off bool) error {
 	return err
 }
 
-// machine are the processes of a running VM.
+// vmProcesses has the PIDs of a running VM.
 type machine struct {
 	kvm int
 	os  int // 0 for a VM without the lab's guest OS
@@ -96,7 +96,7 @@ func (l *Lab) runningGuest(name string) (machine, error) {
 	return m, nil
 }
 
-// statFields are the fields of /proc/PID/stat from the state on, which is the third.
+// statFields returns the fields of /proc/PID/stat, starting with the third, which is the state.
 func statFields(pid int) []string {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -114,7 +114,7 @@ func parentOf(pid int) int {
 	return n
 }
 
-// isSuspended says whether a process stands still by SIGSTOP.
+// isSuspended reports whether a process is stopped by SIGSTOP.
 func isSuspended(pid int) bool {
 	f := statFields(pid)
 	return len(f) > 0 && f[0] == "T"
@@ -132,8 +132,7 @@ func signalAll(sig syscall.Signal, pids ...int) error {
 	return nil
 }
 
-// freezeProcesses stops processes where they stand, and fills the queues of their ports: new
-// connections time out, as to a machine that does not answer.
+// freezeProcesses suspends processes and fills their accept queues, so that new connections time out as to an unreachable machine.
 func freezeProcesses(pids ...int) error {
 	pids = slices.DeleteFunc(pids, func(p int) bool { return p == 0 })
 	if err := signalAll(syscall.SIGSTOP, pids...); err != nil {
@@ -147,7 +146,7 @@ func freezeProcesses(pids ...int) error {
 	var filling errgroup.Group
 	for _, address := range listening {
 		if isShared(address, listening) {
-			continue // another server takes it over, and accepts all that was meant to fill it
+			continue // another server takes over the virtual IP, and would accept the connections
 		}
 		filling.Go(func() error {
 			if err := fillQueue(address); err != nil {
@@ -159,7 +158,7 @@ func freezeProcesses(pids ...int) error {
 	return filling.Wait()
 }
 
-// isShared says whether a socket is that of kube-vip: the k3s API at an address where nothing else listens.
+// isShared reports whether a socket is that of kube-vip: the k3s API at an address where nothing else listens.
 func isShared(socket netip.AddrPort, all []netip.AddrPort) bool {
 	const apiPort = 6443
 	return !slices.ContainsFunc(all, func(a netip.AddrPort) bool { return a.Addr() == socket.Addr() && a.Port() != apiPort })
@@ -186,7 +185,7 @@ func (l *Lab) faultKVMHang(target string, off bool) error {
 	case off:
 		return signalAll(syscall.SIGCONT, m.os, m.kvm)
 	}
-	// The machine first: it must not see its guest stand still.
+	// Freeze kvm first, so that it does not notice the frozen guest OS.
 	return freezeProcesses(m.kvm, m.os)
 }
 
@@ -204,5 +203,5 @@ func (l *Lab) faultGuestCrash(target string, values []string) error {
 	if m.os == 0 {
 		return nil
 	}
-	return waitGone(5*time.Second, m.os) // its machine takes it along
+	return waitGone(5*time.Second, m.os) // the guest OS exits with its kvm process
 }

@@ -165,7 +165,7 @@ func (l *Lab) faultClockSkew(target string, values []string) error {
 	return writeFile(l.clockFile(target), []byte(skew.String()+"\n"), 0o644)
 }
 
-// await polls until done, at most limit.
+// await polls until done returns true or the timeout expires.
 func await(limit time.Duration, what string, done func() bool) error {
 	for deadline := time.Now().Add(limit); !done(); {
 		if time.Now().After(deadline) {

@@ -17,10 +17,10 @@ import (
 	"github.com/homeiac/homelab/lab/guest/system"
 )
 
-// Faults of the way to a guest are of the wire, not of the VM: they last until off,
-// also over a restart and a recreation.
+// Network faults belong to the guest's link and not to its VM. They last until they are switched off, even if the VM is
+// restarted or recreated.
 
-// k3sPorts are those of its API and of etcd's clients.
+// k3sPorts are the ports of the Kubernetes API and of etcd's clients.
 var k3sPorts = []int{6443, 2379}
 
 func (l *Lab) faultSSHRefuse(target string, off bool) error {
@@ -69,8 +69,7 @@ func (l *Lab) faultLease(target string, values []string) error {
 
 var macOfNet0 = regexp.MustCompile(`(?m)^net0: [a-z0-9]+=([0-9A-Fa-f:]{17})`)
 
-// setWire says how ports of a guest are reached and waits until they are, if the
-// guest runs and listens there.
+// setWire sets the mode of a guest's ports. If the guest runs and listens on them, setWire waits for the change.
 func (l *Lab) setWire(target, mode string, ports ...int) error {
 	host, vmid, err := l.findGuest(target)
 	if err != nil {
@@ -128,7 +127,7 @@ func writeWire(file string, modes map[int]string) error {
 	return writeJSON(file, modes)
 }
 
-// reachTimeout is after how long a connection on loopback will not come.
+// reachTimeout is the timeout for a connection on loopback.
 const reachTimeout = 250 * time.Millisecond
 
 // probePortMode tries a port of a guest and says which of the wire's modes it is in.
@@ -146,7 +145,7 @@ func probePortMode(address string, port int) string {
 
 var ipConfig = regexp.MustCompile(`(?m)^ipconfig0: .*\bip=([0-9.]+)`)
 
-// addressOf is the address that a VM's configuration gives it.
+// addressOf returns the address in a VM's configuration.
 func (l *Lab) addressOf(host string, vmid int) (string, error) {
 	data, err := os.ReadFile(filepath.Join(l.confDir(host), fmt.Sprintf("%d.conf", vmid)))
 	if err != nil {
@@ -212,7 +211,7 @@ func (l *Lab) startImpostor(guest string) error {
 	return l.startDaemon("impostor-"+guest, "hl-lab", "impostor", "--dir", l.Dir, guest)
 }
 
-// startImpostors starts those that are to be there.
+// startImpostors starts all configured impostors.
 func (l *Lab) startImpostors() error {
 	files, err := filepath.Glob(l.path("impostors", "*.json"))
 	if err != nil {

@@ -27,8 +27,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// testLab is one host with a running VM named k3s-1, and no agent: its programs and
-// processes lists the processes of this test binary under their names.
+// testLab returns a lab with one host, a running VM named k3s-1, and no agent. The lab's programs are this test binary
+// under other names.
 func testLab(t *testing.T) *Lab {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "hl") //nolint:usetesting // sockets need a short path
@@ -368,7 +368,7 @@ func TestHostFaultsCanBeSwitchedOff(t *testing.T) {
 func TestDownEndsWhatFaultsLeft(t *testing.T) {
 	for _, kinds := range [][]string{{"ssh-wrong", "guest-hang"}, {"kvm-hang"}, {"ssh-filter", "guest-pause"}} {
 		t.Run(strings.Join(kinds, " "), func(t *testing.T) {
-			l := testLab(t) // which looks at what is left running
+			l := testLab(t) // its cleanup checks for leftover processes
 			for _, k := range kinds {
 				l.mustInjectFault(t, k, "k3s-1")
 			}

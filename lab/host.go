@@ -26,12 +26,12 @@ import (
 const (
 	// statInterval is how often the real pvestatd writes .rrd.
 	statInterval = 10 * time.Second
-	// cleanupInterval stands for qmeventd, which hears of a kvm's death at once.
+	// cleanupInterval is the polling that simulates qmeventd, which notices at once when a kvm process exits.
 	cleanupInterval = 500 * time.Millisecond
 )
 
-// Machine is the rest of one host, which no agent looks after: pvestatd,
-// qmeventd, pveproxy, sshd, the way to the internet, and the start of guests when the machine boots.
+// Machine simulates a host's services other than the agent: pvestatd, qmeventd, pveproxy, sshd, internet access, and the
+// start of guests at boot.
 type Machine struct {
 	lab  *Lab
 	name string
@@ -52,7 +52,7 @@ func NewMachine(l *Lab, name string, log *slog.Logger) (*Machine, error) {
 	return &Machine{lab: l, name: name, host: h, log: log}, nil
 }
 
-// Run is the machine's life until ctx ends.
+// Run runs the host's services until ctx is cancelled.
 func (m *Machine) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return m.runEvery(ctx, statInterval, m.collectStats) })
@@ -135,7 +135,7 @@ func (m *Machine) startOnbootGuests(ctx context.Context) error {
 		}
 
 		cmd := exec.CommandContext(ctx, filepath.Join(m.lab.hostRoot(m.name), "usr/sbin/qm"), "start", fmt.Sprint(g.vmid))
-		// So that who counts calls can tell the machine's own from others'.
+		// The variable marks these calls in the log, so that tests can tell them from other callers'.
 		cmd.Env = []string{"PATH=/usr/sbin:/usr/bin", "HL_LAB_HAND=pve-guests"}
 		if out, err := cmd.CombinedOutput(); err != nil {
 			m.log.Warn("start at boot", "vmid", g.vmid, "error", err, "output", string(out))
@@ -173,7 +173,7 @@ func (l *Lab) guestsOn(host string) ([]guestConf, error) {
 	return guestsIn(filepath.Join(l.hostRoot(host), "etc/pve/qemu-server"))
 }
 
-// confDir is where the configurations of a host's VMs lie, also while its /etc/pve
+// confDir returns where the configurations of a host's VMs are, also while its /etc/pve
 // is empty.
 func (l *Lab) confDir(host string) string {
 	if l.Cluster {
@@ -199,7 +199,7 @@ func guestsIn(dir string) ([]guestConf, error) {
 		}
 		data, err := os.ReadFile(filepath.Join(dir, e.Name()))
 		if err != nil {
-			continue // destroyed this moment
+			continue // the VM was just destroyed
 		}
 
 		for line := range strings.Lines(string(data)) {

@@ -69,7 +69,7 @@ func (l *Lab) certificate(host string) (*tls.Certificate, error) {
 	return &cert, err
 }
 
-// serveAPI listens where the real API does, and counts who comes: agents and controllers must not.
+// serveAPI listens on the port of the real API and counts connections. Agents and controllers must not connect.
 func (m *Machine) serveAPI(ctx context.Context) error {
 	i, err := m.lab.hostIndex(m.name)
 	if err != nil {
@@ -132,7 +132,7 @@ func (m *Machine) acceptAPI(ln net.Listener) {
 	}
 }
 
-// apiConnections is the file with one line for each TLS handshake at port 8006.
+// apiConnections returns the file with one line for each TLS handshake at port 8006.
 func (l *Lab) apiConnections(host string) string {
 	return filepath.Join(l.hostDir(host), "api-connections")
 }

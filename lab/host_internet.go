@@ -15,7 +15,7 @@ func (l *Lab) internet() internet.Internet {
 	return internet.Internet{Dir: l.path("internet"), Stable: "v1.37.2+k3s1"}
 }
 
-// proxyAddress is where the agent of a host reaches the lab's internet.
+// proxyAddress returns where the agent of a host reaches the lab's internet.
 func (l *Lab) proxyAddress(host string) (string, error) {
 	i, err := l.hostIndex(host)
 	return net.JoinHostPort(l.hostAddress(i), strconv.Itoa(proxyPort)), err

@@ -140,7 +140,7 @@ func (m *Machine) runAsRoot(ctx context.Context, _, command string, stdin io.Rea
 	return 0
 }
 
-// moveConfiguration is mv for a file in /etc/pve.
+// moveConfiguration implements mv for a file in /etc/pve.
 func moveConfiguration(h *pve.Host, from, to string) error {
 	if err := errors.Join(h.CheckQuorum(), os.MkdirAll(h.Path("root"), 0o700)); err != nil {
 		return err

@@ -21,10 +21,10 @@ import (
 	"github.com/homeiac/homelab/lab/guest/sshd"
 )
 
-// impostorInput is how much of a command's input is noted.
+// maxImpostorInput is how many bytes of a command's input are logged.
 const impostorInput = 64 << 10
 
-// impostorLogLine is one line of DIR/impostors/GUEST.jsonl: what somebody told the wrong machine.
+// impostorLogLine is one line of DIR/impostors/GUEST.jsonl: a command that was sent to the wrong machine.
 type impostorLogLine struct {
 	Time    time.Time `json:"time"`
 	User    string    `json:"user"`
@@ -32,9 +32,8 @@ type impostorLogLine struct {
 	Input   string    `json:"input,omitempty"`
 }
 
-// RunImpostor is the wrong machine at a guest's SSH address until ctx ends. It has a
-// host key, a hostname and a machine-id of its own, accepts every key, and
-// writes down all commands that it gets.
+// RunImpostor simulates another machine at a guest's SSH address until ctx is cancelled. The machine has its own host key,
+// hostname and machine-id, accepts every key, and logs all commands.
 func (l *Lab) RunImpostor(ctx context.Context, guest string) error {
 	var me impostor
 	data, err := os.ReadFile(l.impostorFile(guest))

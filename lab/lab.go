@@ -15,8 +15,7 @@ import (
 	"time"
 )
 
-// Config is what a lab remembers of itself, DIR/lab.json. The simulated guests
-// read it too.
+// Config is a lab's stored configuration, DIR/lab.json. The simulated guests read it too.
 type Config struct {
 	Fleet string `json:"fleet"`
 	// Net is the first three numbers of the lab's addresses: 127.X.Y.
@@ -41,16 +40,14 @@ type Config struct {
 	CloudInitMs int `json:"cloudInitMs"`
 	// LearnerTickMs is how often a leader promotes learners, in milliseconds.
 	LearnerTickMs int `json:"learnerTickMs"`
-	// NodeGraceMs is the time until a Node whose kubelet does not respond is not Ready, in
-	// milliseconds; 5000 when not said, 40000 in life.
+	// NodeGraceMs is the time until a Node whose kubelet does not respond is not Ready, in milliseconds.
+	// The default is 5000; real Kubernetes uses 40000.
 	NodeGraceMs int `json:"nodeGraceMs,omitempty"`
-	// AgentOutputBytes is how much of a command's output the guest agent keeps;
-	// 16 MiB when not said, as in life.
+	// AgentOutputBytes is how much of a command's output the guest agent keeps. The default is 16 MiB, as in the real agent.
 	AgentOutputBytes int `json:"agentOutputBytes,omitempty"`
 }
 
-// Options say what Up is to make. Zero values are the defaults of a new lab, or
-// what an existing one has.
+// Options configure Up. A zero value means the default for a new lab, and no change for an existing lab.
 type Options struct {
 	Dir         string
 	Hosts       int
@@ -59,12 +56,11 @@ type Options struct {
 	PVE         string
 	Layout      Layout
 	LivedIn     bool
-	// LearnerTick is how often a leader of the simulated k3s promotes learners; 15 s as in life.
+	// LearnerTick is how often a leader of the simulated k3s promotes learners. The default is 15 s, as in real k3s.
 	LearnerTick time.Duration
-	// NodeGrace is the time until a Node whose kubelet does not respond is not Ready; 5 s, 40 s in life.
+	// NodeGrace is the time until a Node whose kubelet does not respond is not Ready. The default is 5 s; real Kubernetes uses 40 s.
 	NodeGrace time.Duration
-	// AgentOutput is how many bytes of a command's output the guest agent keeps;
-	// 16 MiB, as in life.
+	// AgentOutput is how many bytes of a command's output the guest agent keeps. The default is 16 MiB, as in the real agent.
 	AgentOutput int
 	// Boot and CloudInit are the simulated times of a guest's boot.
 	Boot, CloudInit time.Duration
@@ -112,7 +108,7 @@ type Lab struct {
 	claim *os.File
 }
 
-// Open reads the lab in dir. A folder without one is fs.ErrNotExist.
+// Open reads the lab in dir. It returns fs.ErrNotExist if dir has no lab.
 func Open(dir string) (*Lab, error) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
@@ -134,7 +130,7 @@ func Open(dir string) (*Lab, error) {
 	return l, err
 }
 
-// ownFolder is where the running program lies: its sisters lie beside it.
+// executableDir returns the folder of the running program, which also has the other programs.
 func ownFolder() (string, error) {
 	exe, err := os.Executable()
 	if err != nil {
@@ -154,7 +150,7 @@ func (l *Lab) hostDir(name string) string { return l.path("hosts", name) }
 
 func (l *Lab) hostRoot(name string) string { return l.path("hosts", name, "root") }
 
-// HostNames are pve1..N.
+// HostNames returns pve1..N.
 func (l *Lab) HostNames() []string {
 	names := make([]string, l.Hosts)
 	for i := range names {
@@ -163,7 +159,7 @@ func (l *Lab) HostNames() []string {
 	return names
 }
 
-// controllerNames are controller-1..N.
+// controllerNames returns controller-1..N.
 func (l *Lab) controllerNames() []string {
 	names := make([]string, l.Controllers)
 	for i := range names {
@@ -172,7 +168,7 @@ func (l *Lab) controllerNames() []string {
 	return names
 }
 
-// hostIndex is N of pveN, from 1.
+// hostIndex returns the N of pveN, starting at 1.
 func (l *Lab) hostIndex(name string) (int, error) {
 	i := slices.Index(l.HostNames(), name)
 	if i < 0 {
@@ -196,7 +192,7 @@ func writeJSON(path string, v any) error {
 	return writeFile(path, append(data, '\n'), 0o644)
 }
 
-// writeFile replaces path whole, so that nobody reads half of it.
+// writeFile replaces path atomically.
 func writeFile(path string, data []byte, mode fs.FileMode) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err

@@ -20,8 +20,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/node"
 )
 
-// Sizes of what a lab makes. The image is sparse but for its head, and the disks
-// made from it are sparse too.
+// Sizes of the lab's resources. The image is sparse except for its first bytes, and so are the disks made from it.
 const (
 	imageBytes   = 8 << 20
 	hostMemory   = 16 << 30
@@ -34,13 +33,13 @@ const (
 // firstUptime is how long a host of a new lab claims to have been up.
 const firstUptime = 24 * time.Hour
 
-// writeLabFiles writes everything that Up starts from; what is there already stays.
+// writeLabFiles writes the files that Up needs. Existing files are kept.
 func (l *Lab) writeLabFiles(now time.Time) error {
 	if err := l.writeSharedFiles(now); err != nil {
 		return err
 	}
 
-	// Controllers first: a host that is added gets what they go by now.
+	// Controllers come first, because an added host copies their current roots and keys.
 	for i, name := range l.controllerNames() {
 		if err := l.layController(i+1, name); err != nil {
 			return fmt.Errorf("lay out %s: %w", name, err)
@@ -54,7 +53,7 @@ func (l *Lab) writeLabFiles(now time.Time) error {
 	return nil
 }
 
-// writeSharedFiles writes what is no host's and no controller's own.
+// writeSharedFiles writes the files that belong to no single host or controller.
 func (l *Lab) writeSharedFiles(now time.Time) error {
 	for _, dir := range []string{"files", "log", "pmxcfs", "hosts", "controllers"} {
 		if err := os.MkdirAll(l.path(dir), 0o755); err != nil {
@@ -88,7 +87,7 @@ func (l *Lab) writeSharedFiles(now time.Time) error {
 	return errors.Join(l.internet().Create(now), l.writeHostsSSH(), l.writeClient())
 }
 
-// havePerl tells whether hosts can have programs in Perl, as real ones have. Without it the
+// havePerl reports whether hosts can have programs in Perl, as real ones have. Without it the
 // agents start each program by itself.
 func havePerl() bool {
 	_, err := os.Stat("/usr/bin/perl")
@@ -197,7 +196,7 @@ type daemonConfig struct {
 	SharedStore                bool
 }
 
-// Seeds are the addresses of the controllers. From one of them a daemon learns all others.
+// Seeds returns the addresses of the controllers. From one of them a daemon learns all others.
 func (d daemonConfig) Seeds() []string {
 	var seeds []string
 	for i := range d.Lab.controllerNames() {
@@ -303,6 +302,6 @@ func (l *Lab) writeClient() error {
 	if err != nil || bytes.Equal(old, text) {
 		return err
 	}
-	// Somebody may have edited the first one: it is theirs.
+	// The user may have edited homelab.yaml, so do not overwrite it.
 	return writeNew(l.path(fmt.Sprintf("homelab-%d.yaml", l.Hosts)), 0o644, func() ([]byte, error) { return text, nil })
 }

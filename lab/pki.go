@@ -19,9 +19,8 @@ import (
 
 const certLifetime = 10 * 365 * 24 * time.Hour
 
-// makeTrust makes what is missing of the lab's trust: root, issuing CA of every
-// controller, certificates of every daemon and of the admin, gossip and fleet keys,
-// the admin's SSH key.
+// makeTrust creates the missing keys and certificates: the root CA, each controller's issuing CA, the certificates of the
+// daemons and the admin, the gossip and fleet keys, and the admin's SSH key.
 func (l *Lab) makeTrust(now time.Time) error {
 	root, err := l.loadOrMakeCA(now)
 	if err != nil {
@@ -65,7 +64,7 @@ func (l *Lab) makeTrust(now time.Time) error {
 			return err
 		}
 	}
-	// The admin's own: which roots are trusted changes, and the root does not.
+	// The admin gets a copy, because the list of trusted roots can change while the root's file must not.
 	if err := copyNew(l.path("pki", "ca.pem"), l.path("pki", "trusted.pem")); err != nil {
 		return err
 	}
@@ -104,9 +103,8 @@ func (l *Lab) loadOrMakeCA(now time.Time) (*pki.CA, error) {
 	return ca, ca.Write(cert, key)
 }
 
-// makeIssuing makes what is missing of the controllers' issuing CAs and returns the
-// first. A lab that was made before there were any has a root that may not sign
-// them, and goes on with the root alone.
+// ensureIssuingCAs creates the controllers' missing issuing CAs and returns the first. The root of an older lab may not sign
+// CAs, so such a lab keeps using the root alone.
 func (l *Lab) makeIssuing(root *pki.CA, now time.Time) (*pki.CA, error) {
 	var first *pki.CA
 	for _, name := range l.controllerNames() {
@@ -131,8 +129,7 @@ func (l *Lab) makeIssuing(root *pki.CA, now time.Time) (*pki.CA, error) {
 	return first, nil
 }
 
-// issuingFiles are a controller's issuing CA: in a folder of its own, since all
-// certificates of a lab lie in one.
+// issuingFiles returns the paths of a controller's issuing CA. It has its own folder, because all other certificates share one.
 func (l *Lab) issuingFiles(controller string) (cert, key string) {
 	dir := l.path("pki", controller)
 	return filepath.Join(dir, "issuing-ca.pem"), filepath.Join(dir, "issuing-ca.key")

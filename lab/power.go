@@ -21,10 +21,8 @@ func (l *Lab) isOff(name string) bool {
 	return err == nil
 }
 
-// hostOff takes a host's power away as others see it: nothing answers any more,
-// no connection is reset, new ones time out. Its processes are stopped where
-// they stand, and the queues of their listening sockets are filled, since the
-// kernel would still accept for them.
+// powerOffHost simulates a power cut: nothing answers, no connection is reset, and new connections time out. It suspends the
+// host's processes and fills their accept queues, because the kernel would otherwise still accept connections for them.
 func (l *Lab) hostOff(name string) error {
 	if l.isOff(name) {
 		return nil
@@ -50,7 +48,7 @@ func (l *Lab) hostOff(name string) error {
 	return l.refreshMembers()
 }
 
-// freePort kills the stopped process of a host that is off, if it still holds a port. Its guest's successor needs that port.
+// freePort kills the suspended process of a powered-off host if it still holds a port. The recreated guest needs that port.
 func (l *Lab) freePort(name string, port netip.AddrPort) error {
 	list, err := l.listProcesses(l.hostDir(name))
 	if err != nil || !l.isOff(name) {
@@ -64,7 +62,7 @@ func (l *Lab) freePort(name string, port netip.AddrPort) error {
 	return nil
 }
 
-// machineProcess is the host process, which names the lab's folder and the host
+// machineProcess returns the host process, which names the lab's folder and the host
 // but not the host's folder.
 func (l *Lab) machineProcess(name string) (int, bool) { return l.hostProcess(name) }
 
@@ -81,8 +79,8 @@ func (l *Lab) ensureUptime(name string, uptime time.Duration) error {
 	})
 }
 
-// hostOn switches a host on again: what was stopped is gone, and everything
-// starts afresh with the given uptime. A host that is on only gets older.
+// powerOnHost kills a host's suspended processes and starts everything again with the given uptime. If the host is already on,
+// only its uptime increases.
 func (l *Lab) hostOn(name string, uptime, onbootDelay time.Duration) error {
 	if !l.isOff(name) {
 		return l.ensureUptime(name, uptime)

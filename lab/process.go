@@ -95,7 +95,7 @@ func (l *Lab) daemonWith(with inherited, name, program string, args ...string) e
 	return nil
 }
 
-// agentProcess is the running agent of a host, if any. Its driver plugin is
+// agentProcess returns the running agent of a host, if any. Its driver plugin is
 // another process.
 func (l *Lab) agentProcess(host string) (pid int, ok bool) {
 	return l.findProcess(func(argv []string) bool {
@@ -136,7 +136,7 @@ func (l *Lab) findProcess(match func(argv []string) bool) (int, bool) {
 	return 0, false
 }
 
-// killProcesses ends processes at once and waits until they are gone.
+// killProcesses kills processes and waits until they are gone.
 func killProcesses(pids ...int) error {
 	var errs []error
 	for _, pid := range pids {
@@ -147,7 +147,7 @@ func killProcesses(pids ...int) error {
 	return errors.Join(append(errs, waitGone(5*time.Second, pids...))...)
 }
 
-// terminateProcesses asks processes to end, and kills those that have not within grace.
+// terminateProcesses asks processes to exit, and kills those that still run after the grace period.
 func terminateProcesses(grace time.Duration, pids ...int) error {
 	for _, pid := range pids {
 		_ = syscall.Kill(pid, syscall.SIGTERM)
@@ -172,8 +172,8 @@ func waitGone(limit time.Duration, pids ...int) error {
 	}
 }
 
-// hasExited says whether a process ended. A zombie has, once its last thread has: until
-// then its sockets are still bound.
+// hasExited reports whether a process has exited. A zombie counts only after its last thread has exited, because its sockets
+// stay bound until then.
 func hasExited(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {

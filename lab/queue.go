@@ -79,15 +79,14 @@ func parseProcAddress(s string) (netip.AddrPort, error) {
 const (
 	// queueBatch is how many connections are opened at once.
 	queueBatch = 256
-	// queueLimit ends the filling of a queue that never fills: larger than any
-	// net.core.somaxconn in use.
+	// queueLimit is the maximum number of connections for one queue. It is larger than any net.core.somaxconn in use.
 	queueLimit = 70000
-	// queueWait is after how long a connection on loopback will not come.
+	// queueWait is the timeout for a connection on loopback.
 	queueWait = 100 * time.Millisecond
 )
 
-// shortenQueues leaves the TCP listeners of a process room for one connection, for good. Filling their usual queues
-// takes seconds of CPU. That is still done where the kernel hands out no socket of another process.
+// shortenQueues permanently reduces the backlog of a process's TCP listeners to one connection. Filling a normal backlog takes
+// seconds of CPU, which is still needed if the kernel denies access to another process's sockets.
 func shortenQueues(pid int) {
 	owner, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
@@ -131,7 +130,7 @@ func fillQueue(address netip.AddrPort) error {
 	return errors.New("it never fills")
 }
 
-// connectBatch opens up to queueBatch connections and tells how many were taken.
+// connectBatch opens up to queueBatch connections and returns how many succeeded.
 func connectBatch(address netip.AddrPort) (int, error) {
 	var fds []unix.PollFd
 	defer func() {

@@ -39,7 +39,7 @@ func exists(file string) bool {
 	return err == nil
 }
 
-// awaitReboot has another process reboot the host once it is told to. This one ends with the host.
+// awaitReboot waits for a reboot request and hands it to another process, because this process stops with the host.
 func (m *Machine) awaitReboot(ctx context.Context) error {
 	if m.host.Config().Own {
 		return nil // such a machine has a real systemd
@@ -77,7 +77,7 @@ func (l *Lab) rebootHost(ctx context.Context, name string) error {
 	var shutdowns sync.WaitGroup
 	for _, g := range guests {
 		if vmid := strconv.Itoa(g.vmid); h.Running(vmid) != 0 {
-			// A VM that does not stop loses its power. One with an empty disk stands for somebody's VM, which would obey.
+			// A VM that does not shut down is powered off. A VM with an empty disk simulates a user's VM, which would shut down.
 			args := []string{"stop", vmid}
 			if slices.ContainsFunc(processes, func(p process) bool { return guest.IsOS(p.argv, vmid) }) {
 				args = []string{"shutdown", vmid, "--timeout", "180"}
@@ -113,7 +113,7 @@ func (l *Lab) newBoot(h *pve.Host, uptime time.Duration) error {
 	)
 }
 
-// controllerOff ends the controller of a host that goes off.
+// stopControllerOn stops the controller that runs on a host.
 func (l *Lab) controllerOff(host string) error {
 	if pid, ok := l.controllerProcess(l.controllerNames()[0]); ok && exists(l.controllerFile(host)) {
 		return killProcesses(pid)
@@ -121,7 +121,7 @@ func (l *Lab) controllerOff(host string) error {
 	return nil
 }
 
-// controllerOn starts it again.
+// startControllerOn starts the controller that runs on a host.
 func (l *Lab) controllerOn(host string) error {
 	if !exists(l.controllerFile(host)) {
 		return nil

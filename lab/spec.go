@@ -12,8 +12,7 @@ import (
 	"text/template"
 )
 
-// specText is the Spec a lab writes: one guest on each host, the first servers,
-// the rest agents.
+// specText is the template of the lab's Spec, with one guest on each host. The first guests are servers, and the rest are workers.
 var specText = template.Must(template.New("spec").Parse(`# The Spec of this lab: one guest on each of its {{len .Hosts}} hosts.
 # For a Spec of your own, change guests and defaults. The rest describes the lab.
 apiVersion: homelab/v1
@@ -80,7 +79,7 @@ type specGuest struct {
 // firstVMID is the VMID of k3s-1 in the Spec that a lab writes.
 const firstVMID = 201
 
-// serverCount is how many of n guests are servers.
+// serverCount returns how many of n guests are servers.
 func serverCount(n int) int {
 	if n < 3 {
 		return 1
@@ -88,7 +87,7 @@ func serverCount(n int) int {
 	return 3
 }
 
-// specFor is the Spec for the first n hosts.
+// specFor returns the Spec for the first n hosts.
 func (l *Lab) specFor(n int) ([]byte, error) {
 	key, err := os.ReadFile(l.path("pki", "id_ed25519.pub"))
 	if err != nil {

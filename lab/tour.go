@@ -20,7 +20,7 @@ import (
 type scene struct {
 	say     string
 	command string // as a person types it
-	// want must stand in what the command prints.
+	// want must appear in the command's output.
 	want string
 	// polls repeats the command until it prints want, for what takes seconds to be noticed. Only the last
 	// output is shown.
@@ -140,8 +140,7 @@ func (t *tour) runCommand(ctx context.Context, command string, live io.Writer) (
 	return out.String(), nil
 }
 
-// stopLab stops the lab and removes its folder; after a failure it is kept to be
-// looked at.
+// stopLab stops the lab and removes its folder. After a failure, the folder is kept for inspection.
 func (t *tour) stopLab(failed bool) error {
 	l, err := Open(t.dir)
 	if err == nil {

@@ -19,9 +19,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/loopback"
 )
 
-// Up makes a lab in o.Dir, or starts what is not running of the one there and
-// adds hosts when o asks for more. It returns when every host's agent answers
-// and the controllers know it.
+// Up creates a lab in o.Dir. For an existing lab, it starts the missing processes and adds hosts if o asks for more.
+// It returns when every host's agent answers and is known to the controllers.
 func Up(ctx context.Context, o Options) (*Lab, error) {
 	l, err := prepareLab(o)
 	if err != nil {
@@ -43,7 +42,7 @@ func Up(ctx context.Context, o Options) (*Lab, error) {
 	return l, l.awaitReady(ctx)
 }
 
-// prepareLab merges the options with what the folder remembers.
+// prepareLab merges the options with the stored configuration.
 func prepareLab(o Options) (*Lab, error) {
 	l, err := Open(o.Dir)
 	switch {
@@ -153,7 +152,7 @@ func newLab(o Options) (*Lab, error) {
 	}}, nil
 }
 
-// start starts what does not run.
+// start starts the processes that are not running.
 func (l *Lab) start() error {
 	if err := l.reserveNetwork(); err != nil {
 		return err
@@ -252,8 +251,7 @@ func (l *Lab) askReady(ctx context.Context, endpoint string) error {
 	online := map[string]string{}
 	for _, h := range resp.GetHosts() {
 		online[h.GetName()] = h.GetReason()
-		// One whose PVE cluster has no quorum is degraded and started all the same;
-		// one whose driver is still being launched is not.
+		// A host whose PVE cluster has no quorum is degraded, but counts as started. A host whose driver is still starting does not.
 		driver := h.GetObservation().GetDriver().GetTruth() == homelabv1.Truth_TRUTH_YES
 		started := h.GetState() == homelabv1.HostState_HOST_STATE_DEGRADED && driver
 		if h.GetState() == homelabv1.HostState_HOST_STATE_ONLINE || started {
@@ -269,7 +267,7 @@ func (l *Lab) askReady(ctx context.Context, endpoint string) error {
 	return nil
 }
 
-// Down ends every process of the lab: daemons first and politely, guests last.
+// Down stops every process of the lab: first the daemons, gracefully, and then the guests.
 func (l *Lab) Down() error {
 	// A stopped process does not hear SIGTERM before it is continued.
 	all, err := l.listProcesses(l.Dir)

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The lab must work for any user, but CI runs as root, who may do everything. So this runs the tour as nobody.
+# Runs the tour as the user nobody. The lab must work for any user, and CI runs as root, which hides permission errors.
 set -eu
 
 cd "$(dirname "$0")/.."

@@ -33,7 +33,7 @@ func init() {
 	}
 }
 
-// copyTLS is what internal/link/rpc has for agents.
+// copyTLS returns what internal/link/rpc has for agents.
 func copyTLS(dir, name string) (*tls.Config, error) {
 	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, "pki", name+".pem"), filepath.Join(dir, "pki", name+".key"))
 	if err != nil {

@@ -40,8 +40,7 @@ type source struct {
 	bytes       int64
 }
 
-// writePaddedImage writes an image into the lab's files that nothing can compress: what it
-// begins with, and random bytes up to its size.
+// writePaddedImage writes an incompressible image into the lab's files: the bytes of begin, and then random bytes up to size.
 func (b *bench) writePaddedImage(name string, begin []byte, size int64) source {
 	b.t.Helper()
 	path := filepath.Join(b.dir, "files", name)
@@ -61,7 +60,7 @@ func (b *bench) writePaddedImage(name string, begin []byte, size int64) source {
 	return source{"file:" + path, hex.EncodeToString(hash.Sum(nil)), size}
 }
 
-// bootSector makes a disk of what follows it.
+// bootSector returns the first bytes that make a file a disk image.
 func bootSector() []byte {
 	b := make([]byte, 512)
 	b[510] = 0x55
@@ -69,7 +68,7 @@ func bootSector() []byte {
 	return b
 }
 
-// timeFetchStep has the agent of host pveN fetch an image, and gives the time until the file
+// timeFetchStep has the agent of host pveN fetch an image, and returns the time until the file
 // has its name. The steps of a bench are runs of their own, in order.
 func (b *bench) timeFetchStep(n int, image source, wan bool, peers ...int) time.Duration {
 	b.t.Helper()
@@ -110,7 +109,7 @@ func (b *bench) timeFetchStep(n int, image source, wan bool, peers ...int) time.
 
 func (b *bench) agent(n int) string { return fmt.Sprintf("%s.%d:8400", b.net, n) }
 
-// hostDir is a folder of host pveN.
+// hostDir returns a folder of host pveN.
 func (b *bench) hostDir(n int, path string) string {
 	return filepath.Join(b.dir, fmt.Sprintf("hosts/pve%d/root", n), path)
 }
@@ -123,7 +122,7 @@ func (b *bench) removeImages(n int) {
 	}
 }
 
-// An image from host to host, against two processes that do no more than they must.
+// The transfer of an image between hosts, compared with a minimal copy between two processes.
 func TestBenchImageTransfer(t *testing.T) {
 	b := newBench(t, "--hosts", "2")
 	image := b.writePaddedImage("bench.img", bootSector(), transferBytes)
@@ -158,7 +157,7 @@ func TestBenchImageTransfer(t *testing.T) {
 	}.Run(t)
 }
 
-// timePlainCopy gives the time that two processes need.
+// timePlainCopy returns the time that two processes need.
 func (b *bench) timePlainCopy(image source) time.Duration {
 	b.t.Helper()
 	self, err := os.Executable()
@@ -199,8 +198,7 @@ func (b *bench) timePlainCopy(image source) time.Duration {
 	return time.Duration(ns)
 }
 
-// watchAnon measures processes again and again until it is asked for the most that
-// each had of its own.
+// watchAnon samples the anonymous memory of processes. The returned function stops sampling and returns each peak.
 func watchAnon(t *testing.T, pids ...int) func() []int64 {
 	t.Helper()
 	peak := make([]int64, len(pids))
@@ -218,7 +216,7 @@ func watchAnon(t *testing.T, pids ...int) func() []int64 {
 	return func() []int64 { over.Store(true); <-done; return peak }
 }
 
-// serveWAN serves what images come from, and gives its address.
+// serveWAN starts the server for image downloads, and returns its address.
 func serveWAN(t *testing.T, s *wan.Server) string {
 	t.Helper()
 	web := httptest.NewServer(s)
@@ -226,7 +224,7 @@ func serveWAN(t *testing.T, s *wan.Server) string {
 	return web.URL + "/bench.img"
 }
 
-// imageSpec is the lab's Spec with another image and other guests: each on a host,
+// imageSpec writes the lab's Spec with another image and other guests: each on a host,
 // made and not started.
 func (b *bench) imageSpec(image source, hosts ...int) {
 	b.t.Helper()
@@ -248,7 +246,7 @@ func (b *bench) imageSpec(image source, hosts ...int) {
 	}
 }
 
-// Five hosts get an image of 512 MiB, which is read once from where it comes from.
+// Five hosts get an image of 512 MiB, which is downloaded from its source only once.
 func TestBenchImageOnce(t *testing.T) {
 	b := newBench(t, "--hosts", "5")
 	content := wan.Synthetic{Seed: 2, Size: transferBytes}
@@ -264,7 +262,7 @@ func TestBenchImageOnce(t *testing.T) {
 		times, took.Seconds(), readers)
 }
 
-// timeFetches applies, and gives the time that the longest fetch took and how many
+// timeFetches applies, and returns the time that the longest fetch took and how many
 // hosts got the image from no other than the host that read the source.
 func (b *bench) timeFetches() (longest time.Duration, fromReader int) {
 	b.t.Helper()

@@ -39,7 +39,7 @@ type bench struct {
 	temp string // TMPDIR of its programs; a driver that is killed leaves its socket there
 	net  string
 	spec string
-	runs atomic.Int64 // steps that were asked for past the controller
+	runs atomic.Int64 // steps that were sent directly to an agent
 }
 
 // currentPrograms returns the folder with the programs under test.
@@ -83,7 +83,7 @@ func (b *bench) figure(within bool, format string, args ...any) {
 	plantest.Figure(b.t, within, format, args...)
 }
 
-// run runs a program and gives its wall time and output.
+// run runs a program and returns its wall time and output.
 func (b *bench) run(exit int, program string, args ...string) (time.Duration, string) {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.t.Context(), 5*time.Minute)
@@ -107,7 +107,7 @@ func (b *bench) apply() time.Duration {
 	return took
 }
 
-// dial calls a daemon of the lab as somebody of its trust.
+// dial returns a target for a daemon of the lab, with one of the lab's client certificates.
 func (b *bench) dial(as, role, address string) rpc.Target {
 	b.t.Helper()
 	creds, err := rpc.LoadTLS(filepath.Join(b.dir, "pki/ca.pem"), filepath.Join(b.dir, "pki", as+".pem"), filepath.Join(b.dir, "pki", as+".key"))
@@ -129,7 +129,7 @@ func TestBenchFiveHosts(t *testing.T) {
 	b.measureDetection()
 }
 
-// longestWaitChain is the longest chain of waits in a first apply on five hosts.
+// longestWaitChain returns the longest chain of waits in a first apply on five hosts.
 func (b *bench) longestWaitChain() time.Duration {
 	b.t.Helper()
 	var waits []wait
@@ -252,7 +252,7 @@ func (b *bench) measureDetection() {
 	var took []time.Duration
 	for i := range rounds {
 		host := fmt.Sprintf("pve%d", 1+i%5)
-		// It is off from the moment its processes stand still, some time after the
+		// It is off from the moment its processes are frozen, some time after the
 		// command begins: what is measured is the upper bound.
 		began := time.Now()
 		off := make(chan struct{})
@@ -323,13 +323,13 @@ func (b *bench) findDaemon(program, config string) int {
 	return 0
 }
 
-// argv is the command line of a process; one empty word when it is gone.
+// argv returns the command line of a process; one empty word when it is gone.
 func argv(pid int) []string {
 	data, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	return strings.Split(string(data), "\x00")
 }
 
-// stat is a field of /proc/PID/stat, counted from 1 as in proc(5).
+// stat returns a field of /proc/PID/stat, counted from 1 as in proc(5).
 func stat(t *testing.T, pid, field int) int64 {
 	t.Helper()
 	_, after, ok := strings.Cut(readFile(t, fmt.Sprintf("/proc/%d/stat", pid)), ") ")
@@ -344,8 +344,7 @@ func stat(t *testing.T, pid, field int) int64 {
 	return n
 }
 
-// childFaults counts the page faults of children that ended and were waited
-// for: none can have been without any.
+// childFaults counts the page faults of children that have exited and were reaped. Every child causes at least one.
 func childFaults(t *testing.T, pid int) int64 { return stat(t, pid, 11) }
 
 func cpuTime(t *testing.T, pid int) time.Duration {
@@ -353,7 +352,7 @@ func cpuTime(t *testing.T, pid int) time.Duration {
 	return time.Duration(stat(t, pid, 14)+stat(t, pid, 15)) * tick
 }
 
-// children are the processes that a process has now.
+// children returns the processes that a process has now.
 func children(t *testing.T, pid int) []string {
 	t.Helper()
 	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))

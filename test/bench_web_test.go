@@ -45,7 +45,7 @@ func (largeFleet) Status(context.Context, *controllerv1.StatusRequest, ...grpc.C
 	return resp, nil
 }
 
-// ListRuns has a run that goes on.
+// ListRuns returns one run in progress.
 func (largeFleet) ListRuns(context.Context, *controllerv1.ListRunsRequest, ...grpc.CallOption) (*controllerv1.ListRunsResponse, error) {
 	return &controllerv1.ListRunsResponse{Runs: []*controllerv1.RunRecord{{Run: 1, State: "running"}}}, nil
 }
@@ -77,8 +77,7 @@ func (b *busyRun) Recv() (*controllerv1.FollowRunResponse, error) {
 	}}}, nil
 }
 
-// TestBenchALivePage reads the open page of a run with 100 events a second, and compares when each
-// event was with when the page had it.
+// TestBenchLivePage follows the page of a run with 100 events a second, and measures each event's delay until it reaches the page.
 func TestBenchALivePage(t *testing.T) {
 	server := httptest.NewServer(web.New(t.Context(), web.Options{Client: largeFleet{}}))
 	defer server.Close()

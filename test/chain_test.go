@@ -17,13 +17,13 @@ type wait struct {
 	End   time.Time `json:"end"`
 }
 
-// beforeJoin says whether a wait of a first apply comes before its guest's join;
+// beforeJoin reports whether a wait of a first apply comes before its guest's join;
 // all that k3s and etcd wait for is part of it.
 func (w wait) beforeJoin() bool {
 	return strings.HasPrefix(w.What, "cost of ") || w.What == "boot" || w.What == "cloud-init"
 }
 
-// longestChain is the longest chain of simulated waits of a first apply of which
+// longestChain returns the longest chain of simulated waits of a first apply of which
 // each could not begin before the one ahead of it had ended, by what the plan
 // itself orders:
 //
@@ -34,7 +34,7 @@ func (w wait) beforeJoin() bool {
 //   - agents join beside each other, after the first server.
 //
 // Waits of one host that overlap (a learner waits for its promotion while k3s
-// starts) count once. What lies between the waits is no part of the chain: that
+// starts) count once. What is between the waits is no part of the chain: that
 // is the overhead which it is compared with.
 func longestChain(waits []wait, servers, agents []string) time.Duration {
 	before := map[string][]wait{}
@@ -60,7 +60,7 @@ func longestChain(waits []wait, servers, agents []string) time.Duration {
 	return longest
 }
 
-// coveredDuration is how much time the waits cover together.
+// coveredDuration returns how much time the waits cover together.
 func coveredDuration(waits []wait) time.Duration {
 	sorted := slices.SortedFunc(slices.Values(waits), func(a, b wait) int { return a.Start.Compare(b.Start) })
 	var sum time.Duration

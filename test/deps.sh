@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs what the tests need besides Go, unless it is there: packages of Debian on this machine, the rest in bin/.
+# Installs the missing test dependencies other than Go: Debian packages on this machine, and the rest in bin/.
 # Debian starts the services of Prometheus and Mosquitto, so use a machine or container that is meant for tests.
 set -eu
 
@@ -53,7 +53,7 @@ fi
 debian bzip2 chromium gcc iproute2 libc6-dev lintian mmdebstrap mosquitto mosquitto-clients mount openssh-client \
 	perl procps prometheus qemu-user-static shellcheck systemd systemd-container xz-utils
 
-# The machines of the tests with systemd, and those of the .deb, start from this.
+# The base image for the tests with systemd and for the tests of the .deb.
 if [ ! -f "$deps/debian.tar" ]; then
 	echo "fetching a small Debian"
 	mmdebstrap --quiet --mode=root --variant=essential --format=tar --include=systemd,systemd-sysv,openssh-server,iproute2 \
@@ -61,7 +61,7 @@ if [ ! -f "$deps/debian.tar" ]; then
 	mv "$deps/debian.part" "$deps/debian.tar"
 fi
 
-# Only a test of make release-check needs this one. It is Debian 13, like Proxmox VE 9.
+# Only make release-check needs this image. It is Debian 13, like Proxmox VE 9.
 if [ "${1:-}" = release-check ] && [ ! -f "$deps/shutdown.tar" ]; then
 	echo "fetching a Debian with NUT and containerd"
 	mmdebstrap --quiet --mode=root --variant=essential --format=tar \
@@ -69,7 +69,7 @@ if [ "${1:-}" = release-check ] && [ ! -f "$deps/shutdown.tar" ]; then
 	mv "$deps/shutdown.part" "$deps/shutdown.tar"
 fi
 
-# The Nodes of the test of the pod network start from this. Only make release-check runs it.
+# The node image for the test of the pod network. Only make release-check runs that test.
 if [ "${1:-}" = release-check ] && [ ! -f "$deps/pods.tar" ]; then
 	echo "fetching a Debian with containerd and CNI plugins"
 	mmdebstrap --quiet --mode=root --variant=essential --format=tar \
@@ -77,7 +77,7 @@ if [ "${1:-}" = release-check ] && [ ! -f "$deps/pods.tar" ]; then
 	mv "$deps/pods.part" "$deps/pods.tar"
 fi
 
-# The machines of the tests of updates start from this. Only make release-check runs those. DKMS is unpacked, not
+# The base image for the update tests, which only make release-check runs. DKMS is unpacked, not
 # installed: it builds nothing here, and would bring a compiler.
 if [ "${1:-}" = release-check ] && [ ! -f "$deps/debian-updates.tar" ]; then
 	echo "fetching a Debian with apt, dnf, DKMS and corosync"

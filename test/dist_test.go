@@ -19,7 +19,7 @@ import (
 	"testing"
 )
 
-// builtTargets are the architectures of the hosts' programs, and the machines for which there is an hlctl.
+// builtTargets returns the architectures of the hosts' programs, and the machines for which there is an hlctl.
 func builtTargets() (hosts, machines []string) {
 	if os.Getenv("HOMELAB_DIST_TARGET") == "dist" {
 		return []string{"amd64"}, []string{"linux-" + runtime.GOARCH}
@@ -27,7 +27,7 @@ func builtTargets() (hosts, machines []string) {
 	return []string{"amd64", "arm64"}, []string{"linux-amd64", "linux-arm64", "darwin-amd64", "darwin-arm64"}
 }
 
-// builtPrograms are the files of all programs that were built.
+// builtPrograms returns the files of all programs that were built.
 func builtPrograms() (names []string) {
 	hosts, machines := builtTargets()
 	for _, arch := range hosts {
@@ -39,7 +39,7 @@ func builtPrograms() (names []string) {
 	return names
 }
 
-// distDir is the folder that make dist or make dist-all has made.
+// distDir returns the folder that make dist or make dist-all has made.
 func distDir(t *testing.T) string {
 	t.Helper()
 	dir := os.Getenv("HOMELAB_DIST")
@@ -52,7 +52,7 @@ func distDir(t *testing.T) string {
 	return dir
 }
 
-// mustGlobOne is the file of a pattern.
+// mustGlobOne returns the only file that matches a pattern.
 func mustGlobOne(t *testing.T, pattern string) string {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(distDir(t), pattern))
@@ -65,7 +65,7 @@ func mustGlobOne(t *testing.T, pattern string) string {
 	return found[0]
 }
 
-// requireProgram skips a test for the lack of a program, and gives its path.
+// requireProgram skips a test for the lack of a program, and returns its path.
 func requireProgram(t *testing.T, program string) string {
 	t.Helper()
 	path, err := exec.LookPath(program)
@@ -184,7 +184,7 @@ func TestDistTheARM64ProgramsRun(t *testing.T) {
 	}
 }
 
-// packageFiles are the files in a package.
+// packageFiles returns the files in a package.
 func packageFiles(t *testing.T, pattern string) []string {
 	t.Helper()
 	requireProgram(t, "dpkg-deb")
@@ -322,7 +322,7 @@ func TestDistTheBillOfMaterialsNamesWhatIsInTheProgram(t *testing.T) {
 	}
 }
 
-// It is by this that hlctl hosts add knows what it installs.
+// hlctl hosts add uses these checksums to verify the package that it installs.
 func TestDistHlctlKnowsTheChecksumsOfThePackages(t *testing.T) {
 	hosts, machines := builtTargets()
 	for _, arch := range hosts {

@@ -1,5 +1,4 @@
-// Package test holds what looks at the whole: the import walls here, and the
-// tests of the system with real processes.
+// Package test checks the whole code base, such as its import rules, and tests the system with real processes.
 package test
 
 import (
@@ -41,11 +40,10 @@ var impure = []string{
 	"google.golang.org/grpc", "golang.org/x/sys",
 }
 
-// writers are what of package slog a pure package must not use; a type may say
-// how it is logged (secrets do).
+// writers are the names in package slog that a pure package must not use. A type may still define how it is logged, as secrets do.
 var writers = []string{"Debug", "Info", "Warn", "Error", "Log", "LogAttrs", "Default", "New"}
 
-// clocks are what of package time a pure package must not use.
+// clocks are the functions of package time that a pure package must not use.
 var clocks = []string{"After", "AfterFunc", "NewTicker", "NewTimer", "Now", "Since", "Sleep", "Tick", "Until"}
 
 // file is one parsed Go file.
@@ -87,7 +85,7 @@ func TestLayout(t *testing.T) {
 	}
 }
 
-// faults are all that is wrong with one file.
+// faults returns the layout violations of one file.
 func faults(f file) []string {
 	var all []string
 	if f.lines > maxLines {
@@ -141,7 +139,7 @@ func whyImportForbidden(from, to string, test bool) string {
 	case slices.Contains(mains, to):
 		return "nothing imports a main package"
 	case from == "test":
-		return "" // looks at the whole
+		return "" // these tests cover the whole code base
 	case from == "test/kubernetes/hl-lab" && at == "lab":
 		return "" // it is the lab, with another guest OS
 	case at == "gen", test && to == "test/expect":
@@ -159,7 +157,7 @@ func whyImportForbidden(from, to string, test bool) string {
 	case at == "test":
 		return "nothing imports the tests"
 	case test:
-		// Tests may look across, and put the lab under what they test.
+		// Tests may import across components, and may use the lab.
 		return ""
 	case of != at:
 		return "agent, controller, cli and lab do not know each other"
@@ -173,7 +171,7 @@ func whyImportForbidden(from, to string, test bool) string {
 	return ""
 }
 
-// isInTrees says whether one of the trees holds the import.
+// isInTrees reports whether one of the trees holds the import.
 func isInTrees(imp string, trees []string) bool {
 	for _, t := range trees {
 		if imp == t || strings.HasPrefix(imp, t+"/") {
@@ -269,8 +267,7 @@ func parseSource(set *token.FileSet, name string, src []byte) (file, error) {
 	return f, nil
 }
 
-// The walls themselves: a wall that lets everything through looks like a clean
-// house.
+// The import rules need a test of their own, because rules that allow everything would also report no violation.
 func TestWalls(t *testing.T) {
 	for _, c := range []struct {
 		from, to string

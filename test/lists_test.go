@@ -43,7 +43,7 @@ func TestListsNameTestsThatExist(t *testing.T) {
 	}
 }
 
-// What CI skips, by a list or by a build tag, must run by the clock.
+// Tests that CI skips, by a list or by a build tag, must run on a schedule.
 func TestEveryTestHasASchedule(t *testing.T) {
 	targetOfTag := map[string]string{
 		"e2e": "release-check", "dist": "release-check", "e2e && dist": "release-check", "kubernetes": "release-check",

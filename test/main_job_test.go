@@ -81,8 +81,7 @@ var programs = map[string]func(ctx context.Context, args []string) int{
 	"hlctl": func(ctx context.Context, args []string) int {
 		return cli.Main(ctx, args, os.Stdin, os.Stdout, os.Stderr)
 	},
-	// hl-undertaker ends a lab when the test is gone, however it went: a timeout
-	// and Ctrl-C run no cleanup.
+	// hl-undertaker stops a lab after the test process has exited, because a timeout and Ctrl-C run no cleanup.
 	"hl-undertaker": func(_ context.Context, args []string) int {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		dir := flagValue(args, "--dir")
@@ -103,7 +102,7 @@ func exitCode(err error) int {
 	return 1
 }
 
-// flagValue is the value of a flag.
+// flagValue returns the value of a flag.
 func flagValue(args []string, flag string) string {
 	for i, a := range args {
 		if v, ok := strings.CutPrefix(a, flag+"="); ok {
@@ -138,8 +137,8 @@ func linkPrograms(t *testing.T, dir string) {
 	}
 }
 
-// endWithTest ends the lab in dir, and removes it, when the test has ended or was
-// ended. Cleanups registered after it see the lab's files.
+// stopLabAfterTest stops and removes the lab in dir when the test finishes or is killed.
+// Cleanups that are registered later still see the lab's files.
 func endWithTest(t *testing.T, bin, dir string) {
 	t.Helper()
 	undertaker := exec.Command(filepath.Join(bin, "hl-undertaker"), "--dir", dir)
@@ -159,7 +158,7 @@ func endWithTest(t *testing.T, bin, dir string) {
 	})
 }
 
-// hangsAfter ends a command that hangs, so that its output is shown. It is no measure of speed.
+// hangTimeout stops a command that hangs, so that its output is shown. It is not a speed requirement.
 const hangsAfter = 5 * time.Minute
 
 // The main job once, in real processes: three hosts, one file in, a cluster

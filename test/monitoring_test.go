@@ -17,7 +17,7 @@ const monitoring = "../deploy/monitoring"
 
 var metricName = regexp.MustCompile(`\bhomelab_[a-z_]+[a-z]\b`)
 
-// metricsOfTheCode are all metrics that the programs have.
+// metricsOfTheCode returns all metrics that the programs have.
 func metricsOfTheCode(t *testing.T) map[string]bool {
 	t.Helper()
 	names := make(map[string]bool)

@@ -4,7 +4,7 @@ set -eu
 
 cd "$(dirname "$0")/../bin/results"
 echo "the 20 slowest tests:"
-# A test's own time lacks that of its parallel subtests, so the longest of them counts.
+# A test's duration excludes its parallel subtests, so use the longest subtest.
 awk -F '"' '$8 ~ /^(pass|fail)$/ && $14 == "Test" {
 	step = FILENAME
 	gsub(/^\.\/|\.json$/, "", step)

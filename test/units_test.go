@@ -80,7 +80,7 @@ func TestEachPointThatSystemdCountsAgainstAUnitIsExplainedInIt(t *testing.T) {
 	}
 }
 
-// What a guest would inherit for life, and what would kill a qm at work.
+// The unit must have no setting that a guest would inherit permanently, or that would kill a running qm.
 func TestAgentUnitGivesNothingToItsChildren(t *testing.T) {
 	text := readUnitFile(t, "hl-agent.service")
 	inherited := regexp.MustCompile(`(?m)^(User|Group|DynamicUser|Private\w+|Protect\w+|Restrict[A-QS-Z]\w+|ReadOnlyPaths|ReadWritePaths|InaccessiblePaths|BindPaths|RootDirectory|` +
@@ -99,8 +99,8 @@ func TestAgentUnitGivesNothingToItsChildren(t *testing.T) {
 	}
 }
 
-// The configurations in the package hold nothing but comments: a setting is one whose
-// mark is followed by no space. With all of them in force they must be right.
+// The packaged configurations contain only comments. A comment with no space after the # is a setting.
+// The files must be valid with all those settings enabled.
 func TestPackagedConfigsAreValid(t *testing.T) {
 	for name, load := range map[string]func(string) error{
 		"agent.yaml":      func(f string) error { _, err := agent.LoadConfig(f); return err },

@@ -4,8 +4,8 @@
 # is released, for every platform, with a bill of materials of each program. make dist and
 # make dist-all call it.
 #
-# The same commit gives the same bytes wherever it is built: times are the commit's,
-# paths are cut off, lists are sorted, and nothing of the machine goes in.
+# The build is reproducible: timestamps come from the commit, paths are trimmed, lists
+# are sorted, and nothing depends on the build machine.
 set -eu
 
 cd "$(dirname "$0")/../.."
@@ -63,15 +63,15 @@ build() {
 		-ldflags "-s -w -X $module/internal/sys/version.version=$version ${sums:+-X $module/internal/sys/version.packages=$sums}" "$@"
 }
 
-# What the commands say of themselves, by builds that can write it down. The default
-# files in it are to be everybody's.
+# Generate the manual with builds that include the generator. The default paths in the
+# manual must not depend on the user who builds it.
 echo "building the manual"
 build "$this" -tags manual ./agent/hl-agent ./controller/hl-controller ./cli/hlctl
 for program in hl-agent hl-controller hlctl; do
 	HOME='~' XDG_CONFIG_HOME='' "$stage/$this/$program" manual "$out"
 done
 
-# share NAME: a package's /usr/share.
+# share NAME fills a package's /usr/share.
 share() {
 	root=$stage/$1
 	rm -rf "$root"
@@ -146,7 +146,7 @@ for machine in $machines; do
 done
 finish
 
-# Of what is in the programs, not of what go.mod could bring: tests are in no program.
+# List the modules in the built programs. go.mod also has modules that only tests use.
 if [ "${1-}" = all ]; then
 	for program in hlctl hl-agent hl-controller; do
 		bin/cyclonedx-gomod bin -json -std -noserial -notimestamp -version "$version" -output "$out/$program.cdx.json" "$out/$program-linux-amd64" 2>"$stage/log" ||

@@ -15,7 +15,7 @@ tag=${VERSION:-$(git describe --tags --always)}
 git tag --points-at HEAD --list 'v[0-9]*' | grep -qxF "$tag" ||
 	refuse "$tag is not a version tag at HEAD; create one: git tag -a vX.Y.Z"
 
-# make dist-all empties dist/ first, and writes SHA256SUMS last. Only it builds for macOS.
+# make dist-all empties dist/ first, and writes SHA256SUMS last. No other target builds for macOS.
 version=$(deploy/packages/version.sh "$tag" "$(git log -1 --format=%ct)")
 grep -qsF "  hlctl_${version}_darwin_arm64.tar.gz" dist/SHA256SUMS ||
 	refuse "dist/ does not hold all platforms of $tag; build them: make dist-all"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes dist or dist-all of the commit in two folders of different names, compares all files, and tries what was
+# Builds dist or dist-all of the commit in two folders with different names, compares all files, and tests what was
 # built (test/dist_test.go, test/e2e/installations_test.go). Further arguments are for go test.
 set -eu
 

@@ -7,10 +7,9 @@ import (
 	"path/filepath"
 )
 
-// A volume can have its snapshots as files beside it, each standing on the one before:
-// the present volume begins empty at every snapshot.
+// A volume's snapshots can be a chain of files, each backed by the previous one. The current volume starts empty at each snapshot.
 
-// ChainFile is where the state of a volume at a snapshot lies.
+// ChainFile returns the path of a volume's snapshot.
 func ChainFile(volume, name string) string {
 	return filepath.Join(filepath.Dir(volume), "snap-"+name+"-"+filepath.Base(volume))
 }
@@ -38,7 +37,7 @@ func ChainRollback(volume, name string) error {
 	return errors.Join(os.Remove(volume), removeTree(Tree(volume)), Create(volume, "qcow2", size, filepath.Base(snap)), CopyTree(snap, volume))
 }
 
-// ChainDrop forgets a snapshot: what stands on it stands on its own base then.
+// ChainDrop deletes a snapshot. The image that it backed is rebased onto the snapshot's own backing file.
 func ChainDrop(volume, name string) error {
 	snap := ChainFile(volume, name)
 	child := volume
@@ -52,11 +51,11 @@ func ChainDrop(volume, name string) error {
 	if err != nil {
 		return err
 	}
-	// The data is in the snapshot, of the child only the guest's files.
+	// The snapshot has the data. Only the guest's files are kept from the child.
 	return errors.Join(os.Remove(child), os.Rename(snap, child), removeTree(Tree(snap)), Resize(child, size))
 }
 
-// ChainRemove deletes all snapshots of a volume; the newest is what it stood on.
+// ChainRemove deletes all snapshots of a volume. newest is the volume's former backing file.
 func ChainRemove(volume, newest string) error {
 	for name := newest; name != ""; {
 		file := filepath.Join(filepath.Dir(volume), name)
@@ -68,10 +67,10 @@ func ChainRemove(volume, newest string) error {
 	return nil
 }
 
-// Chained is the file of the newest snapshot that a volume stands on, or "".
+// NewestInChain returns the file of the snapshot that backs a volume, or "".
 func Chained(volume string) string {
 	if b := Backing(volume); b != "" && b == filepath.Base(b) {
 		return b
 	}
-	return "" // of its own, or a template's volume
+	return "" // no backing file, or a template's volume
 }

@@ -46,8 +46,7 @@ func MakeGuestImage(path string, size int64) error {
 	return errors.Join(werr, f.Truncate(size), f.Close())
 }
 
-// HasGuest reports whether the volume or image at path, or what it stands on,
-// carries the lab's guest OS.
+// HasGuest reports whether the volume or image at path, or its backing file, contains the lab's guest OS.
 func HasGuest(path string) (bool, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -64,7 +63,7 @@ func HasGuest(path string) (bool, error) {
 	return false, nil
 }
 
-// Tree is the folder that holds the files of the guest whose boot volume is
+// Tree returns the folder that holds the files of the guest whose boot volume is
 // volume. It is made at the first boot, and lives and moves with the volume.
 func Tree(volume string) string { return volume + ".fs" }
 
@@ -145,7 +144,7 @@ func copyEntry(from, to string, d fs.DirEntry) error {
 	return nil // sockets and pipes belong to a running guest
 }
 
-// removeTree is os.RemoveAll, also of folders without write permission, which
+// removeTree is like os.RemoveAll, also of folders without write permission, which
 // guests make as real ones do.
 func removeTree(path string) error {
 	if err := os.RemoveAll(path); err == nil {

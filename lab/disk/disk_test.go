@@ -174,8 +174,7 @@ func TestCloudInitVolumes(t *testing.T) {
 	}
 }
 
-// TestLinkedVolumeReadsItsBackingFile, also from a snapshot and through a copy, and
-// takes no space for it.
+// A linked volume reads its backing file, also from a snapshot and through a copy, and uses no space for that data.
 func TestLinkedVolumeReadsItsBackingFile(t *testing.T) {
 	dir := t.TempDir()
 	for _, d := range []string{"9000", "201"} {

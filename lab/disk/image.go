@@ -15,7 +15,7 @@ import (
 )
 
 // The lab's qcow2 files have a true qcow2 header in their first 512 bytes and
-// after it the bytes of the guest's disk as they lie in a raw file. That is
+// after it the bytes of the guest's disk as they are in a raw file. That is
 // enough for every program that asks for format and size, keeps the marker in
 // place, and needs no cluster tables.
 const (
@@ -27,8 +27,7 @@ const (
 
 var qcow2Magic = []byte("QFI\xfb")
 
-// Info tells an image's format (raw, qcow2, vmdk) and the size in bytes of the
-// disk in it. What is no known format is raw, as qemu-img takes it.
+// Info returns an image's format (raw, qcow2, vmdk) and its virtual size in bytes. An unknown format is raw, as for qemu-img.
 func Info(path string) (format string, size int64, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -58,7 +57,7 @@ func Info(path string) (format string, size int64, err error) {
 	return "raw", st.Size(), nil
 }
 
-// Backing is the backing file a qcow2 volume names, or "".
+// Backing returns the backing file that a qcow2 volume names, or "".
 func Backing(path string) string {
 	f, err := os.Open(path)
 	if err != nil {
@@ -79,8 +78,8 @@ func Backing(path string) string {
 	return string(head[off : off+uint64(size)])
 }
 
-// backingImage is the path of the image that a volume stands on, or "". A snapshot's copy
-// of a volume lies one folder deeper and names the same image.
+// backingImage returns the path of a volume's backing file, or "". A snapshot's copy of a volume is one folder deeper,
+// and names the same image.
 func backingImage(path string) string {
 	backing := Backing(path)
 	if backing == "" {
@@ -108,7 +107,7 @@ func Create(path, format string, size int64, backing string) error {
 	return errors.Join(err, f.Close())
 }
 
-// FileSize is the apparent size of a volume's file: that of qcow2 with
+// FileSize returns the apparent size of a volume's file: that of qcow2 with
 // preallocated metadata was seen to be the disk's plus its tables.
 func FileSize(format string, size int64) int64 {
 	if format != "qcow2" {
@@ -144,13 +143,11 @@ type Full struct{ At int64 }
 
 func (e *Full) Error() string { return fmt.Sprintf("no space left on device at byte %d", e.At) }
 
-// Fill copies the contents of image from, or of what it stands on, into the volume
-// to, which Create made. It writes at most budget bytes of data (holes cost nothing)
-// and calls progress with the bytes done. The volume keeps its own format and size.
+// Fill copies the contents of the image from, or of its backing file, into the volume to, which Create made. It writes at most
+// budget bytes of data, not counting holes, and reports the bytes done to progress. The volume keeps its format and size.
 func Fill(ctx context.Context, to, from string, budget int64, progress func(done int64)) error {
 	if base := backingImage(from); base != "" {
-		// Of its own it has a header and no more: nobody writes into it, since what a
-		// guest changes lies beside it.
+		// A linked volume has only a header. Nothing writes to it, because a guest's changes are files beside it.
 		return Fill(ctx, to, base, budget, progress)
 	}
 

@@ -44,11 +44,10 @@ func CopySnapshots(from, to string) error {
 	})
 }
 
-// DropSnapshot forgets a snapshot.
+// DropSnapshot deletes a snapshot.
 func DropSnapshot(volume, name string) error { return removeTree(snapshotDir(volume, name)) }
 
-// Copy makes a volume file like another, byte for byte and as sparse, with the
-// guest's files.
+// Copy copies a volume byte for byte, with its holes and the guest's files.
 func Copy(from, to string) error {
 	st, err := os.Stat(from)
 	if err != nil {

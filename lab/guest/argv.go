@@ -26,8 +26,7 @@ type nic struct {
 	mtu          int
 }
 
-// command is what a kvm command line asks for. What a simulated machine has no
-// use for is skipped, as its hardware is.
+// command is a parsed kvm command line. Options that the simulation does not need, such as hardware details, are skipped.
 type command struct {
 	root       string // the host's root folder
 	vmid       int
@@ -176,7 +175,7 @@ func parseKVMCommand(argv []string) (*command, error) {
 	return c, nil
 }
 
-// parseBlockdev gives the drive's id and file of PVE's nested JSON.
+// parseBlockdev returns the drive's id and file of PVE's nested JSON.
 func parseBlockdev(text string) (id, file string, err error) {
 	var node struct {
 		Name     string          `json:"node-name"`

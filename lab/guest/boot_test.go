@@ -336,8 +336,7 @@ func TestServicesFollowTheirUnits(t *testing.T) {
 	g.wantInOutput("sudo systemctl start nothing", 5, "Unit nothing.service not found")
 }
 
-// TestCloudInitsLastStageWaitsForTheServicesOfTheBoot: as on Debian and Ubuntu, where it
-// comes after multi-user.target.
+// As on Debian and Ubuntu, cloud-init's final stage runs after multi-user.target.
 func TestCloudInitsLastStageWaitsForTheServicesOfTheBoot(t *testing.T) {
 	g := newLab(t).newGuest(1, "k3s-1").start().waitForBoot()
 	const unit = "[Unit]\nDescription=never ready\n[Service]\nType=notify\nExecStart=/usr/bin/sleep 1000\n[Install]\nWantedBy=multi-user.target\n"

@@ -12,8 +12,7 @@ import (
 	"github.com/homeiac/homelab/lab/disk"
 )
 
-// diskPoll is how often a machine checks whether its disks can be reached. In life
-// it is the next write that finds out.
+// diskPoll is how often a VM checks whether its disks are reachable. A real VM notices at its next write.
 const diskPoll = 300 * time.Millisecond
 
 // watchDisks stops the guest with an I/O error when the storage of a disk has gone,
@@ -42,8 +41,8 @@ func (v *vm) watchDisks(ctx context.Context) {
 	}
 }
 
-// lostDisk finds a disk whose storage is not there, or has no space. A single missing volume is none:
-// a disk that was unplugged may be freed while the machine runs.
+// lostDisk finds a disk whose storage is missing or full. A single missing volume does not count, because an unplugged disk
+// may be freed while the VM runs.
 func (v *vm) lostDisk() (id string, gone bool) {
 	for _, d := range v.drives() {
 		base := filepath.Dir(filepath.Join(v.c.root, d.file))

@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// waitTimeout is how long a test waits for what must come.
+// waitTimeout is how long a test waits for an expected event.
 const waitTimeout = 20 * time.Second
 
 // testLab is a network of guests in this process.
@@ -101,7 +101,7 @@ type testGuest struct {
 	agent  net.Conn
 }
 
-// userData is a usual guest's, with a host key of its own.
+// userData returns typical user data with a new host key.
 func (l *testLab) userData(name string) (text string, host ssh.PublicKey) {
 	l.t.Helper()
 	_, priv, err := ed25519.GenerateKey(rand.Reader)
@@ -173,7 +173,7 @@ func (g *testGuest) start() *testGuest {
 	return g
 }
 
-// kill takes the power away.
+// kill powers the guest off.
 func (g *testGuest) kill() {
 	g.cancel()
 	<-g.done
@@ -215,7 +215,7 @@ func (g *testGuest) waitForBoot() *testGuest {
 	return g
 }
 
-// run runs a command over SSH and gives both streams together and its code.
+// run runs a command over SSH and returns both streams together and its code.
 func (g *testGuest) run(cmd string) (string, int) { g.t.Helper(); return g.runIn(cmd, "") }
 
 func (g *testGuest) runIn(cmd, stdin string) (string, int) {
@@ -267,7 +267,7 @@ func (g *testGuest) wantInOutput(cmd string, wantCode int, part string) {
 	expect.Contains(g.t, out, part)
 }
 
-// mustRun is run that must succeed.
+// mustRun is like run that must succeed.
 func (g *testGuest) mustRun(cmd string) string {
 	g.t.Helper()
 	out, code := g.run(cmd)
@@ -291,8 +291,7 @@ func (s *safeBuffer) String() string { s.mu.Lock(); defer s.mu.Unlock(); return 
 
 const testVersion = "v1.35.0+k3s1"
 
-// install puts k3s on the guest as an agent of the real thing does: files
-// first, then the script with nothing but the role.
+// install installs k3s as the host agent does: it writes the files, and then runs the script with only the role.
 func (g *testGuest) install(role, config string) (string, int) {
 	g.t.Helper()
 	if out, code := g.runIn("sudo install -D -m 755 /dev/stdin /usr/local/bin/k3s", string(k3s.StandInBinary(testVersion))); code != 0 {

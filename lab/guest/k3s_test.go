@@ -24,8 +24,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// etcd connects as an agent of the real thing does: through the guest's SSH,
-// with the certificates found there.
+// etcd connects to etcd as the host agent does: through the guest's SSH, with the guest's certificates.
 func (g *testGuest) etcd() *clientv3.Client {
 	g.t.Helper()
 	read := func(f string) []byte {
@@ -55,7 +54,7 @@ func (g *testGuest) etcd() *clientv3.Client {
 	return c
 }
 
-// etcdMembers gives name and kind of each etcd member, sorted; the suffix of a name
+// etcdMembers returns name and kind of each etcd member, sorted; the suffix of a name
 // is cut off.
 func etcdMembers(t *testing.T, c *clientv3.Client) []string {
 	t.Helper()
@@ -81,7 +80,7 @@ func etcdMembers(t *testing.T, c *clientv3.Client) []string {
 	return out
 }
 
-// readyNodes gives the names of the nodes that are Ready.
+// readyNodes returns the names of the nodes that are Ready.
 func (g *testGuest) readyNodes() []string {
 	g.t.Helper()
 	out, code := g.run("sudo k3s kubectl get nodes -o json")
@@ -254,7 +253,7 @@ func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 		twin.mustRun("echo server: https://" + s1.addr + ":6443 | sudo install -D /dev/stdin /etc/rancher/k3s/config.yaml; echo token: " + token + " | sudo tee -a /etc/rancher/k3s/config.yaml")
 		twin.mustRun("sudo sh -c 'echo \"#!hl-lab-k3s " + testVersion + "\" > /usr/local/bin/k3s; chmod 755 /usr/local/bin/k3s'")
 
-		// It hangs, as in life, until it is told to stop.
+		// Like real k3s, it hangs until it is stopped.
 		for limit := 1; ; limit *= 2 { // longer where a loaded machine needs it
 			out, code := twin.run(fmt.Sprintf("timeout %d sudo k3s agent", limit))
 			if code == 124 && strings.Contains(out, "Node password rejected, duplicate hostname") {

@@ -31,9 +31,8 @@ func IsOS(argv []string, vmid string) bool {
 	return len(argv) == 3 && argv[1] == osWord && argv[2] == vmid
 }
 
-// KVM runs a virtual machine as argv says until QMP or a signal ends it, and gives
-// the process's exit code. argv[0] is ROOT/usr/bin/kvm with the host's root; all
-// other paths are the host's. It does not detach: its caller does.
+// KVM runs the VM that argv describes until QMP or a signal stops it, and returns the exit code. argv[0] is ROOT/usr/bin/kvm,
+// and all other paths are relative to that root of the host. The caller must detach the process.
 func KVM(argv []string) int {
 	if len(argv) > 1 && argv[1] == osWord {
 		return guestOS()
@@ -87,7 +86,7 @@ func runVM(ctx context.Context, c *command, program string) error {
 	if err := os.WriteFile(pidFile, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o600); err != nil {
 		return err
 	}
-	defer os.Remove(pidFile) // QEMU takes its own pid file away
+	defer os.Remove(pidFile) // QEMU removes its own pid file
 
 	if c.qmp != "" {
 		l, err := listenUnix(filepath.Join(c.root, c.qmp))
@@ -107,7 +106,7 @@ func runVM(ctx context.Context, c *command, program string) error {
 // limit is 107 bytes.
 const socketMax = 100
 
-// listenUnix binds a unix socket, also at a long path, replacing what lies there.
+// listenUnix binds a unix socket, also at a long path, replacing what is there.
 func listenUnix(path string) (net.Listener, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
@@ -181,17 +180,17 @@ func (v *vm) relayGuestAgent(ctx context.Context, l net.Listener) error {
 	}
 }
 
-// toAgent hands bytes to the guest's channel.
+// sendToGuestAgent writes bytes to the guest agent's channel.
 func (v *vm) toAgent(b []byte) {
 	v.mu.Lock()
 	ch := v.channel
 	v.mu.Unlock()
 	if ch != nil {
-		_, _ = ch.Write(b) // a guest that has just died hears nothing
+		_, _ = ch.Write(b) // fails if the guest has just exited
 	}
 }
 
-// fromAgent hands what the guest says to the client, if there is one.
+// relayFromGuestAgent forwards the guest agent's output to the client, if one is connected.
 func (v *vm) fromAgent(ch io.Reader) {
 	buf := make([]byte, 64<<10)
 	for {

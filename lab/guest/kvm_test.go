@@ -75,7 +75,7 @@ func (v *testVM) file(kind string) string {
 	return filepath.Join(v.root, "run/qemu-server", fmt.Sprintf("%d.%s", v.machine.VMID, kind))
 }
 
-// startKVM starts the process and waits until qm start would be content.
+// startKVM starts the process and waits for the same conditions as qm start.
 func (v *testVM) startKVM() *testVM {
 	v.t.Helper()
 	id := v.machine.VMID
@@ -108,7 +108,7 @@ func (v *testVM) startKVM() *testVM {
 	v.gone = make(chan struct{})
 	go func() {
 		defer close(v.gone)
-		_ = v.cmd.Wait() // how it ended is not the question
+		_ = v.cmd.Wait() // the exit status does not matter
 	}()
 	v.t.Cleanup(func() {
 		_ = v.cmd.Process.Kill()
@@ -133,7 +133,7 @@ func (v *testVM) startKVM() *testVM {
 	return v
 }
 
-// monitor sends QMP commands over one connection and gives the last answer.
+// monitor sends QMP commands over one connection and returns the last answer.
 func (v *testVM) monitor(commands ...string) map[string]any {
 	v.t.Helper()
 	c, err := net.Dial("unix", v.file("qmp"))
@@ -227,7 +227,7 @@ func TestKVMBootsTheGuestAndObeysItsMonitor(t *testing.T) {
 	v.monitor("cont")
 	v.waitForBoot()
 
-	// One client at a time: the second is heard when the first has gone.
+	// QMP serves one client at a time: the second gets an answer after the first has disconnected.
 	first, err := net.Dial("unix", v.file("qmp"))
 	if err != nil {
 		t.Fatal(err)
@@ -293,7 +293,7 @@ func TestKVMBootsTheGuestAndObeysItsMonitor(t *testing.T) {
 		t.Fatalf("note = %q, want kept", got)
 	}
 
-	// The power button ends guest and process, which takes its files along.
+	// The power button stops the guest and the kvm process, which removes its files.
 	v.monitor("system_powerdown")
 	select {
 	case <-v.gone:

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/system"
 )
 
-// guestOS is the child process: it gets its machine, the power button and plugged disks over
+// guestOS runs the child process: it gets its machine, the power button and plugged disks over
 // descriptor 3 and the guest agent's channel on 4.
 func guestOS() int {
 	control, err := fileConn(3)
@@ -81,9 +81,8 @@ func fileConn(fd uintptr) (net.Conn, error) {
 	return net.FileConn(f)
 }
 
-// Boot runs a guest OS with k3s in this process until it ends or ctx, its
-// power, does. The guest agent answers on channel, which may be nil. With is
-// called with the OS before it runs; it may be nil.
+// Boot runs a guest OS with k3s in this process until the OS shuts down or ctx is cancelled, which is a power cut.
+// The guest agent answers on channel. with is called with the OS before it runs. Both may be nil.
 func Boot(ctx context.Context, m system.Machine, channel net.Conn, with func(*system.OS)) (system.Reason, error) {
 	o, err := system.New(m, k3s.Install)
 	if err != nil {
@@ -99,7 +98,7 @@ func Boot(ctx context.Context, m system.Machine, channel net.Conn, with func(*sy
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			_ = a.Serve(actx, channel) // its end is the channel's
+			_ = a.Serve(actx, channel) // returns when the channel closes
 		}()
 		defer func() {
 			cancel()

@@ -58,11 +58,10 @@ type child struct {
 	proc    *os.Process
 	control net.Conn
 	done    chan struct{}
-	expect  bool // its end was asked for
+	expect  bool // the exit was requested
 }
 
-// bootDisk finds the volume to boot: of those with the lab's guest OS the first
-// in boot order.
+// bootDisk returns the first volume in boot order that has the lab's guest OS.
 func (v *vm) bootDisk() (*bootDisk, error) {
 	var found *bootDisk
 	drives := v.drives()
@@ -95,7 +94,7 @@ func (v *vm) bootDisk() (*bootDisk, error) {
 	return found, nil
 }
 
-// labDir is the lab's folder: ROOT is DIR/hosts/NAME/root, or the machine's own.
+// labDir returns the lab's folder: ROOT is DIR/hosts/NAME/root, or the machine's own.
 func (v *vm) labDir() (dir, host string) {
 	hostDir := filepath.Dir(v.c.root)
 	if own, err := os.Readlink(disk.OwnHost); err == nil && v.c.root == "/" {
@@ -104,7 +103,7 @@ func (v *vm) labDir() (dir, host string) {
 	return filepath.Dir(filepath.Dir(hostDir)), filepath.Base(hostDir)
 }
 
-// machine is what the guest will find.
+// machine returns the hardware that the guest OS sees.
 func (v *vm) machine() (system.Machine, error) {
 	dir, host := v.labDir()
 	s, err := system.ReadSettings(dir)
@@ -166,7 +165,7 @@ func (v *vm) bridgeOfNIC(n nic) string {
 	return ""
 }
 
-// bridgeUp tells whether a bridge passes anything.
+// bridgeUp reports whether a bridge forwards traffic.
 func (v *vm) bridgeUp(name string) bool {
 	if name == "" {
 		return false
@@ -178,7 +177,7 @@ func (v *vm) bridgeUp(name string) bool {
 	return strings.TrimSpace(string(b)) != "down"
 }
 
-// socketPair gives two connected ends, the second as a file for a child.
+// socketPair returns two connected ends, the second as a file for a child.
 func socketPair() (net.Conn, *os.File, error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -297,7 +296,7 @@ func (v *vm) handleGuestExit(ch *child, channel net.Conn, st *os.ProcessState) {
 	}
 }
 
-// powerOff takes the guest's power away and waits until it is gone.
+// powerOff kills the guest OS and waits until it has exited.
 func (v *vm) powerOff() {
 	v.power.Lock()
 	defer v.power.Unlock()
@@ -359,8 +358,8 @@ func (v *vm) Status() string {
 	return v.status
 }
 
-// waitUntilSuspended waits until the guest stands still: a thread of it that runs on another core
-// goes on for a moment after the signal, and could still answer.
+// waitUntilSuspended waits until all threads of the guest have stopped. A thread on another core keeps running for a moment
+// after the signal, and could still answer.
 func (v *vm) waitUntilSuspended() {
 	v.mu.Lock()
 	ch := v.child
@@ -380,7 +379,7 @@ func (v *vm) waitUntilSuspended() {
 	}
 }
 
-// Stop implements qmp.VM: the guest stands still.
+// Stop implements qmp.VM. It pauses the guest.
 func (v *vm) Stop() error {
 	if v.Status() != "running" {
 		return nil

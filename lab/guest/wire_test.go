@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/system"
 )
 
-// writeWireFile writes the guest's wire file; nil takes it away.
+// writeWireFile writes the guest's wire file, or removes it if modes is nil.
 func (g *testGuest) writeWireFile(modes map[string]string) {
 	g.t.Helper()
 	file := system.WireFile(g.dir, g.machine.Host, g.name)
@@ -97,7 +97,7 @@ func TestPortCanBeSilencedAndRefused(t *testing.T) {
 	case <-time.After(200 * time.Millisecond):
 	}
 
-	// What is not about that port goes on.
+	// The rest of the guest keeps working.
 	if out := g.o().Hostname(); out != "k3s-1" {
 		t.Errorf("hostname = %q, want k3s-1", out)
 	}

@@ -142,7 +142,7 @@ func (n Internet) channelFile(channel k3s.Channel) string {
 	return filepath.Join(n.Dir, "channel-"+string(channel))
 }
 
-// Move lets a channel name any version, also one that does not belong to it. The version off undoes that.
+// MoveChannel points a channel at any version, even one that does not belong to it. The version "off" resets the channel.
 func (n Internet) Move(name, version string) error {
 	channel, ok := k3s.ParseChannel(name)
 	if !ok {

@@ -77,7 +77,7 @@ func (n Internet) Create(now time.Time) error {
 		os.WriteFile(n.certFile(), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}), 0o644))
 }
 
-// Serve is the proxy of one host until ctx ends. It closes ln.
+// Serve runs the proxy of one host until ctx is done. It closes ln.
 func (n Internet) Serve(ctx context.Context, ln net.Listener, host string) error {
 	defer ln.Close()
 	cert, err := tls.LoadX509KeyPair(n.certFile(), n.keyFile())

@@ -10,9 +10,8 @@ import (
 // raced is the exit code that the race detector gives to a program with a race.
 const raced = 66
 
-// Exit ends a program of the lab. By os.Exit the race detector makes each of them a
-// second longer, in which it looks for further races; a race that was seen must still
-// be a failure.
+// Exit exits a program of the lab. It avoids os.Exit, where the race detector waits a second for further races.
+// A race that was already detected still causes a failure.
 func Exit(code int) {
 	if runtime.RaceErrors() > 0 {
 		code = raced

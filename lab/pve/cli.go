@@ -101,8 +101,7 @@ var aliases = map[string]string{
 
 var usageCommand = regexp.MustCompile(`(?m)^ +\S+ ([a-z-]+(?: [a-z-]+)?) `)
 
-// resolveCommand finds the command that args begin with. A word may be shortened as long as it
-// is the only one.
+// resolveCommand finds the command that args begin with. A word may be abbreviated if it stays unambiguous.
 func resolveCommand(program, usage string, args []string) (name string, rest []string, err error) {
 	var all []string
 	for _, m := range usageCommand.FindAllStringSubmatch(usage, -1) {
@@ -145,7 +144,7 @@ func resolveCommand(program, usage string, args []string) (name string, rest []s
 	return "", nil, incompleteCommandError(said, usage)
 }
 
-// incompleteCommandError is a command of which a part is missing: the usage shows what there is.
+// incompleteCommandError returns a command of which a part is missing: the usage shows what there is.
 func incompleteCommandError(said, usage string) error {
 	head, _, _ := strings.Cut(usage, "\n")
 	var lines strings.Builder
@@ -157,7 +156,7 @@ func incompleteCommandError(said, usage string) error {
 	return fail.With(255, "ERROR: incomplete command '%s'\n%s\n\n%s", said, head, lines.String())
 }
 
-// synopsis is the line of a program's usage about one command.
+// synopsis returns the line of a program's usage about one command.
 func synopsis(usage, command string) string {
 	for line := range strings.Lines(usage) {
 		line = strings.TrimSpace(line)
@@ -168,8 +167,7 @@ func synopsis(usage, command string) string {
 	return command
 }
 
-// askFor puts in what the command line only points at: the file with SSH keys, and a
-// password that is read from standard input.
+// readIndirectParams reads the values that the command line only refers to: the file with SSH keys, and a password from standard input.
 func (r *program) askFor(p schema.Params) error {
 	for _, key := range []string{"sshkeys", "encryption-key", "keyring", "master-pubkey"} {
 		file, given := p[key]

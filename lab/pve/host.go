@@ -38,7 +38,7 @@ func Open(hostDir string) (*Host, error) {
 	return &Host{Node: h}, nil
 }
 
-// Run is one call of a program on this host, by the name in argv[0].
+// Run runs one call of a program on this host, by the name in argv[0].
 func (h *Host) Run(ctx context.Context, argv []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	begin := h.Now()
 	r := h.program(h.NewCall(ctx, stdin, stdout, stderr))
@@ -82,8 +82,7 @@ func (h *Host) simulateModuleLoad(ctx context.Context) int {
 	return 0
 }
 
-// TakeStorage takes a storage with all that is on it away from the host, or brings
-// it back as it was.
+// SetStorageOffline takes a storage and its volumes offline, or brings them back unchanged.
 func (h *Host) TakeStorage(id string, off bool) error {
 	changed, err := storage.New(h.DaemonCall()).Take(id, off)
 	if err != nil || !changed {
@@ -95,7 +94,7 @@ func (h *Host) TakeStorage(id string, off bool) error {
 	return h.dropStat("storage", h.Config().NodeName+"/"+id)
 }
 
-// Storages are the host's storages, for the lab's faults.
+// Storages returns the host's storages, for the lab's faults.
 func (h *Host) Storages() *storage.Storages { return storage.New(h.DaemonCall()) }
 
 // Dump writes a backup of a VM into a folder, as vzdump does.

@@ -437,8 +437,8 @@ func TestAProgramOutlivesItsReader(t *testing.T) {
 	w.wantContains(w.conf("138"), "vm-138-disk-0.raw")
 }
 
-// TestInstanceIDs: Proxmox's own follows the user-data and the network configuration, in
-// which the host's DNS settings are. A snippet with meta-data has the last word.
+// Proxmox derives the instance-id from the user-data and the network configuration, which includes the host's DNS settings.
+// A snippet with meta-data overrides it.
 func TestInstanceIDs(t *testing.T) {
 	w := madeByAgent(t)
 	id := func() string {

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
-// nodeEndpoints are the paths of the API about the cluster and its nodes.
+// nodeEndpoints returns the paths of the API about the cluster and its nodes.
 func (r *program) nodeEndpoints() []schema.Endpoint {
 	return []schema.Endpoint{
 		{Method: "get", Pattern: "version", Run: r.apiVersion},
@@ -27,8 +27,7 @@ func (r *program) nodeEndpoints() []schema.Endpoint {
 	}
 }
 
-// apiResources tells of the whole cluster; of nodes that are off it knows what
-// pmxcfs knows.
+// apiResources lists the resources of the whole cluster. For nodes that are off, it has only the data in pmxcfs.
 func (r *program) apiResources(p schema.Params) (any, error) {
 	out := []any{}
 	if p["type"] == "" || p["type"] == "vm" {
@@ -140,7 +139,7 @@ func (r *program) apiNodeStatus(schema.Params) (any, error) {
 	}, nil
 }
 
-// iface is one interface as the API describes it.
+// iface returns one interface as the API describes it.
 func (r *program) iface(b node.BridgeConfig) map[string]any {
 	m := map[string]any{"iface": b.Name, "type": "bridge", "autostart": 1, "bridge_fd": "0", "bridge_stp": "off",
 		"bridge_ports": strings.Join(b.Ports, " "), "families": []any{"inet"}, "method": "manual", "method6": "manual", "priority": 4}

@@ -26,7 +26,7 @@ type program struct {
 	synopsis string // of the command, for failed parameters
 }
 
-// pveversion is the program of that name.
+// pveversion implements the program of that name.
 func (r *program) pveversion(args []string) error {
 	if len(args) > 0 {
 		return fail.NotSimulated("pveversion %s", strings.Join(args, " "))
@@ -35,7 +35,7 @@ func (r *program) pveversion(args []string) error {
 	return nil
 }
 
-// IsProgram says whether Main simulates a program of that name.
+// IsProgram reports whether Main simulates a program of that name.
 func IsProgram(name string) bool {
 	switch name {
 	case "qm", "pvesm", "pvesh", "pveversion", "vzdump", "qmrestore", "lvs", "lvchange", "zfs", "qemu-img":
@@ -108,7 +108,7 @@ func hostOf(program string) (string, error) {
 	return "", errors.New("does not lie on a simulated host")
 }
 
-// errorMessage is what the program says of an error: with the usage of the command where
+// errorMessage returns what the program says of an error: with the usage of the command where
 // a parameter was wrong.
 func (r *program) errorMessage(err error) string {
 	text := err.Error()
@@ -145,7 +145,7 @@ func (r *program) dispatch(name string, args []string) error {
 	return fail.NotSimulated("the program %s", name)
 }
 
-// ipcRefused is what every program says when pmxcfs does not answer.
+// ipcRefused returns what every program says when pmxcfs does not answer.
 func ipcRefused(why string) string {
 	var b strings.Builder
 	for i := 1; i <= 3; i++ {

@@ -19,7 +19,7 @@ var outputOptions = schema.Schema{
 	"output-format": schema.OneOf("text json json-pretty yaml"), "noborder": schema.Flag, "noheader": schema.Flag, "quiet": schema.Flag, "human-readable": schema.Flag, "noproxy": schema.Flag,
 }
 
-// pvesh is the program of that name.
+// pvesh implements the program of that name.
 func (r *program) pvesh(args []string) error {
 	if len(args) == 0 {
 		return fail.With(255, "ERROR: no command specified\n%s", pveshUsage)
@@ -111,7 +111,7 @@ func (r *program) call(e schema.Endpoint, p schema.Params) error {
 	return nil
 }
 
-// printTable is the output for people: a table of keys and values.
+// printTable prints the output for people: a table of keys and values.
 func (r *program) printTable(v any, bare bool) error {
 	switch v := v.(type) {
 	case string:
@@ -188,7 +188,7 @@ func yamlText(v any, depth int) string {
 	return b.String()
 }
 
-// endpoints are the paths of the API that the lab simulates.
+// endpoints returns the paths of the API that the lab simulates.
 func (r *program) endpoints() []schema.Endpoint {
 	return slices.Concat(r.nodeEndpoints(), r.taskEndpoints(), cluster.Endpoints(r.Node), r.StorageEndpoints(), r.VMEndpoints())
 }

@@ -91,7 +91,7 @@ func (w *replayer) edit(vmid string, gone func(key string) bool, add ...string) 
 	w.put(vmid, text)
 }
 
-// sortKey is the key of a line; the description comes first.
+// sortKey returns the key of a line; the description comes first.
 func sortKey(line string) string {
 	key, _, _ := strings.Cut(line, ":")
 	if strings.HasPrefix(line, "#") {
@@ -100,7 +100,7 @@ func sortKey(line string) string {
 	return key
 }
 
-// only is the one key.
+// only returns a predicate that matches one key.
 func only(key string) func(string) bool { return func(k string) bool { return k == key } }
 
 // lockFile takes the VM's flock until the record is over.
@@ -141,7 +141,7 @@ func (w *replayer) config(change func(*node.Config)) {
 
 type setup = func(w *replayer, r record)
 
-// do is a setup of commands.
+// do returns a setup that runs commands.
 func do(lines ...string) setup {
 	return func(w *replayer, _ record) {
 		w.Helper()
@@ -224,7 +224,7 @@ func fails123(options string) setup {
 	return all(forget("123"), do("qm create 123 --name f --memory 64 "+options))
 }
 
-// vm100 is VM 100 as record 013 left it, without disks.
+// vm100 sets up VM 100 as record 013 left it, without disks.
 func vm100(w *replayer, _ record) {
 	w.edit("100", func(key string) bool { return driveLine.MatchString(key + ": a:b") })
 	_ = os.RemoveAll(w.Path("var/lib/vz/images/100"))
@@ -489,7 +489,7 @@ var setups = map[int]setup{
 	726: func(w *replayer, r record) { w.mustRun("qm", "template", "176") },
 }
 
-// jsonConf is the configuration file that an API answer was made from.
+// jsonConf returns the configuration file that an API answer was made from.
 func jsonConf(answer string) string {
 	var m map[string]string
 	if err := json.Unmarshal([]byte(answer), &m); err != nil {

@@ -46,7 +46,7 @@ func (r record) number() int {
 	return n
 }
 
-// vmid is the VM that a record's configuration is of.
+// vmid returns the VM that a record's configuration is of.
 func (r record) vmid() string {
 	if id, ok := map[int]string{301: "117", 559: "140"}[r.number()]; ok {
 		return id
@@ -106,9 +106,8 @@ func notReplayed(t *testing.T) map[string]string {
 	return list
 }
 
-// TestTranscriptsAreReplayed walks the records of the real programs in their
-// order. What a record stands on that no record made is in setups. Each goes through the
-// driver's fork server too, which must change nothing.
+// TestTranscriptsAreReplayed replays the recordings of the real programs in order. setups has the preconditions that no earlier
+// record creates. Each record also runs through the driver's fork server, which must not change the result.
 func TestTranscriptsAreReplayed(t *testing.T) {
 	w := replayWorld(t)
 	t.Run("fork server", func(t *testing.T) {
@@ -407,7 +406,7 @@ var normRules = []struct {
 
 var contentLine = regexp.MustCompile(`(?m)^\tcontent (.*)$`)
 
-// normalize replaces what is random or of the moment.
+// normalize replaces random and time-dependent values.
 func normalize(s string) string {
 	for _, r := range normRules {
 		s = r.find.ReplaceAllString(s, r.put)
@@ -419,7 +418,7 @@ func normalize(s string) string {
 	})
 }
 
-// volatile are keys of JSON whose values are of the moment, or of the host.
+// volatile lists the JSON keys whose values depend on the time or the host.
 var volatile = strings.Fields(`mem memhost netin netout pid pstart starttime endtime uptime cpu disk used avail used_fraction ctime
 	pressurecpufull pressurecpusome pressureiofull pressureiosome pressurememoryfull pressurememorysome upid`)
 

@@ -73,7 +73,7 @@ func (h *Host) dropStat(what, id string) error {
 // rrdKeep is how long a line of something that is gone stays in .rrd.
 const rrdKeep = 5 * time.Minute
 
-// rrdTime is when a line was written.
+// rrdTime returns when a line was written.
 func rrdTime(line string) time.Time {
 	f := strings.Split(line, ":")
 	at := 1 // storages
@@ -89,7 +89,7 @@ func rrdTime(line string) time.Time {
 	return time.Unix(schema.IntOr(f[at], 0), 0)
 }
 
-// rrdKey is the name of a line: PVE 8 and older wrote others.
+// rrdKey returns the name of a line: PVE 8 and older wrote others.
 func (h *Host) rrdKey(what, id string) string {
 	if h.oldRRD() {
 		return map[string]string{"node": "pve2-node/", "storage": "pve2-storage/", "vm": "pve2.3-vm/"}[what] + id
@@ -142,7 +142,7 @@ func (h *Host) rrdLines(now time.Time) ([]string, error) {
 	return append([]string{node}, lines...), nil
 }
 
-// rrdVM is the line of a VM, from its status.
+// rrdVM returns the line of a VM, from its status.
 func (h *Host) rrdVM(s map[string]any, stamp int64) string {
 	cpu := "U"
 	mem := "U"

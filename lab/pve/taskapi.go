@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
-// taskEndpoints are the paths of the API about tasks.
+// taskEndpoints returns the paths of the API about tasks.
 func (r *program) taskEndpoints() []schema.Endpoint {
 	return []schema.Endpoint{
 		{Method: "get", Pattern: "nodes/{node}/tasks", Options: schema.Schema{"limit": schema.Natural, "vmid": schema.AnyText, "source": schema.AnyText}, Run: r.apiTasks},

@@ -89,7 +89,7 @@ func TestChangingCommandsFailAtOnceAndOthersDoNot(t *testing.T) {
 	}
 }
 
-// threeStorages is a host with one storage of each kind.
+// threeStorages configures a host with one storage of each kind.
 func threeStorages(c *node.Config) {
 	c.Storages = append(c.Storages,
 		node.StorageConfig{Name: "data", Type: "dir", Path: "/mnt/data", TotalBytes: 1 << 40},

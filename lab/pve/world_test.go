@@ -18,9 +18,8 @@ import (
 	"github.com/homeiac/homelab/lab/pve/node"
 )
 
-// fastClock waits little where a program would wait long: time passes for the
-// program, and real processes get a moment. An impatient one waits next to
-// nothing, for what is going to run out of time anyway.
+// fastClock advances simulated time and sleeps only briefly, so that real processes can make progress. With impatient,
+// it hardly sleeps at all, for operations that are expected to time out.
 type fastClock struct {
 	mu        sync.Mutex
 	now       time.Time
@@ -49,8 +48,7 @@ func (c *fastClock) Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// patient are limits that only a hung process reaches; hasty ones are for
-// those that are meant to be reached.
+// Only a hung process reaches longTimeouts. shortTimeouts are for tests that expect a timeout.
 var (
 	patient = node.Timeouts{QMPConnect: 10 * time.Second, QMPStatus: 10 * time.Second, QMPQuit: 10 * time.Second, Agent: 10 * time.Second, KVMReady: 30 * time.Second}
 	hasty   = node.Timeouts{QMPConnect: 150 * time.Millisecond, QMPStatus: 100 * time.Millisecond, QMPQuit: 150 * time.Millisecond, Agent: 150 * time.Millisecond, KVMReady: 30 * time.Second}
@@ -188,7 +186,7 @@ func (w *world) exists(path string) bool {
 	return err == nil
 }
 
-// isAlive says whether a process exists and is no zombie.
+// isAlive reports whether a process exists and is no zombie.
 func isAlive(pid int) bool {
 	if unix.Kill(pid, 0) != nil {
 		return false

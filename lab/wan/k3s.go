@@ -55,7 +55,7 @@ func (k *K3s) File(version, name string) *Server {
 	return k.files[releasePath(version, name)]
 }
 
-// Count is how many bytes of all files were sent, to hosts and to guests.
+// Count returns how many bytes of all files were sent, to hosts and to guests.
 func (k *K3s) Count() (bytes int64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -65,7 +65,7 @@ func (k *K3s) Count() (bytes int64) {
 	return bytes
 }
 
-// ServeHTTP answers.
+// ServeHTTP implements http.Handler.
 func (k *K3s) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	k.mu.Lock()
 	s := k.files[r.URL.Path]

@@ -14,8 +14,7 @@ import (
 	"sync"
 )
 
-// Server is the server: an http.Handler for any address. Its fields are set before
-// it serves, or in Change.
+// Server is an http.Handler that serves one file under every path. Set its fields before it serves, or in Change.
 type Server struct {
 	// ETag is sent as it is ("\"x\"" is a strong one); empty is none.
 	ETag string
@@ -50,7 +49,7 @@ type Server struct {
 	requests []Request
 }
 
-// Request is one that was made.
+// Request is a request that the server has received.
 type Request struct {
 	Method, Path, Range, IfRange string
 	// Sent is how many bytes of the body were sent.
@@ -80,14 +79,14 @@ func (s *Server) Replace(content []byte) {
 	s.size = int64(len(content))
 }
 
-// Count is how many bytes of bodies were sent, of web pages and errors too.
+// Count returns how many bytes of bodies were sent, of web pages and errors too.
 func (s *Server) Count() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.count
 }
 
-// Requests are those that were made, in order.
+// Requests returns the received requests, in order.
 func (s *Server) Requests() []Request {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -101,7 +100,7 @@ type answer struct {
 	n    int // the request's number
 }
 
-// ServeHTTP answers.
+// ServeHTTP implements http.Handler.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	a := &answer{n: len(s.requests)}
@@ -266,14 +265,14 @@ func (s *Server) send(w io.Writer, r *http.Request, a *answer) {
 	}
 }
 
-// Synthetic is a disk image of any size that nobody has to keep: its bytes follow
-// from the seed, and it begins with a boot sector. Its size is to be a multiple of 8.
+// Synthetic is a disk image of any size that needs no storage: its bytes are derived from the seed, and it begins with a
+// boot sector. Its size must be a multiple of 8.
 type Synthetic struct {
 	Seed uint64
 	Size int64
 }
 
-// ReadAt reads it.
+// ReadAt implements io.ReaderAt.
 func (c Synthetic) ReadAt(p []byte, off int64) (int, error) {
 	if off >= c.Size {
 		return 0, io.EOF
@@ -298,7 +297,7 @@ func (c Synthetic) ReadAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// splitmix64 is splitmix64.
+// splitmix64 is the mixing function of the SplitMix64 random number generator.
 func splitmix64(x uint64) uint64 {
 	x += 0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9

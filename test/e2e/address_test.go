@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// mustUse wants k3s of a node to use an address of its own and a server, and its VM to be the one that it was.
+// mustUse checks that a node's k3s uses the given node address and server, and that its VM was not recreated.
 func (l *lab) mustUse(guest, own, server string, before portrait) {
 	l.t.Helper()
 	config := l.hlctl("exec", guest, "--", "sudo", "cat", "/etc/rancher/k3s/config.yaml").stdout

@@ -37,7 +37,7 @@ const (
   nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [k3s-2]}]}]}}}}`
 )
 
-// kubectlLine is the script that runs kubectl with args.
+// kubectlLine returns the script that runs kubectl with args.
 func kubectlLine(args []string) string { return "k3s kubectl " + sh.Line(args) }
 
 func kubectlCalls() []kubectlCall {
@@ -258,7 +258,7 @@ func readClusterID(r result) string {
 	return fmt.Sprint(err)
 }
 
-// localPathConfig is the ConfigMap in which k3s names its busybox.
+// localPathConfig returns the ConfigMap in which k3s names its busybox.
 func localPathConfig(image string) string {
 	return `{apiVersion: v1, kind: ConfigMap, metadata: {name: local-path-config, namespace: kube-system},
   data: {helperPod.yaml: '{kind: Pod, spec: {containers: [{name: helper-pod, image: "` + image + `"}]}}'}}`

@@ -78,7 +78,7 @@ func accountsKey(t *testing.T) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der})
 }
 
-// ownPorts are ports of 127.0.0.1 that are the test's.
+// ownPorts returns ports of 127.0.0.1 that are the test's.
 func ownPorts(t *testing.T, n int) (ports []uint16) {
 	t.Helper()
 	for range n {

@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// placesOfBackups returns the names of the backups, newest first, and the places of each.
+// backupDestinations returns the names of the backups, newest first, and the destinations of each.
 func (l *lab) placesOfBackups(args ...string) (names []string, places map[string][]string) {
 	l.t.Helper()
 	places = map[string][]string{}
@@ -32,7 +32,7 @@ func (l *lab) placesOfBackups(args ...string) (names []string, places map[string
 	return slices.Compact(names), places
 }
 
-// awaitBackup waits until the newest backup is newer than after, and is in exactly these places.
+// awaitBackup waits until the newest backup is newer than after, and is at exactly these destinations.
 func (l *lab) awaitBackup(after string, want ...string) (name string) {
 	l.t.Helper()
 	l.eventually("a backup in "+strings.Join(want, ", "), func() (bool, string) {
@@ -204,7 +204,7 @@ func TestBackupsGoToARealS3Server(t *testing.T) {
 	}
 	l.mustPrint(0, "backup verify --fleet-key "+l.path("pki", "fleet.key")+" "+strings.Join(from, " "), kept[0]+" is intact")
 
-	// Slow: the server stands still. A run and the host's copy do not wait for it.
+	// Slow: the server is frozen. A run and the host's copy do not wait for it.
 	_ = s3.Signal(syscall.SIGSTOP)
 	l.mustDo(0, "k3s", "snapshot", "--name", "one")
 	l.mustDo(0, "k3s", "snapshot", "--name", "two")

@@ -100,7 +100,7 @@ func (l *lab) browse(program string) *browser {
 	return b
 }
 
-// watch notes what must not happen on any page.
+// recordErrors records console errors and external requests on all pages.
 func (b *browser) watch() {
 	note := func(text string) {
 		b.mu.Lock()
@@ -166,7 +166,7 @@ func evaluate[T any](b *browser, script string) T {
 	return v
 }
 
-// stage is a stage of the lab in this browser.
+// stage runs a stage of the lab with this browser.
 func (b *browser) stage(name string, test func(*browser)) {
 	whole := b.l
 	whole.stage(name, func(l *lab) {

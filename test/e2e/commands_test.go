@@ -10,14 +10,13 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// byName is an operation of hlctl by the name of a guest, as guests recreate
-// k3s-2, confirmed with --yes.
+// runConfirmed runs a command of hlctl, such as guests recreate k3s-2, with --yes.
 func (l *lab) byName(args ...string) applied {
 	l.t.Helper()
 	return l.startRun(l.config, nil, args...).wait()
 }
 
-// mustDo is byName that must end with exit.
+// mustDo is like runConfirmed, and checks the exit code.
 func (l *lab) mustDo(exit int, args ...string) applied {
 	l.t.Helper()
 	a := l.byName(args...)
@@ -27,7 +26,7 @@ func (l *lab) mustDo(exit int, args ...string) applied {
 	return a
 }
 
-// allText is all that an apply told: notes, waits, failures and reasons of its steps.
+// allText returns all text of an apply: notes, waits, failures and the reasons of its steps.
 func (a applied) allText() string {
 	var b strings.Builder
 	for _, e := range a.events {
@@ -38,7 +37,7 @@ func (a applied) allText() string {
 	return b.String() + a.stderr
 }
 
-// mustTell wants an apply to have told each of the words.
+// mustReport checks that the text of an apply contains each of the words.
 func (l *lab) mustTell(a applied, words ...string) {
 	l.t.Helper()
 	text := a.allText()

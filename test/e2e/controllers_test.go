@@ -47,7 +47,7 @@ func (l *lab) awaitIdleController(i int) {
 	})
 }
 
-// configForController is a configuration of hlctl that knows one controller alone.
+// configForController returns a configuration of hlctl that knows one controller alone.
 func (l *lab) configForController(i int) string {
 	l.t.Helper()
 	text := l.read("hlctl.yaml")
@@ -120,7 +120,7 @@ func controllerIsAddedWithItsHost(l *lab) {
 	r.wantExit(t, 0)
 	r.wantStdout(t, "nothing to do")
 
-	// It is one of them: it knows what they know, and gives certificates.
+	// The new controller shares the state of the others, and issues certificates.
 	l.fault("controller-kill", "controller-1")
 	l.fault("controller-kill", "controller-2")
 	r = l.hlctl("version")

@@ -12,11 +12,10 @@ import (
 	"time"
 )
 
-// moment is a point in the making of one guest: the first event that is it.
+// killPoint is a point in the creation of a guest, identified by the first event that matches.
 type moment struct {
 	name string
-	// step is the step's verb; with text, what its progress says then. A step
-	// may be too fast to say it, and its end counts as well.
+	// step is the step's verb, and text its progress message, if any. A fast step may never send that message, so its end matches too.
 	step, kind, text string
 }
 
@@ -37,7 +36,7 @@ func (m moment) is(e eventDoc, guest, host string) bool {
 	return e.Kind == m.kind
 }
 
-// story is a part of a guest's making, as moments in their order.
+// killSeries is a phase of a guest's creation, as a list of kill points.
 type story struct {
 	name    string
 	options options
@@ -79,8 +78,8 @@ var stories = []story{
 	},
 }
 
-// Each moment of a story interrupts the creation of one more guest. The same command finishes it, and leaves no second VM, no
-// orphaned volume and no second etcd member.
+// Each kill point of a series interrupts the creation of one more guest. The same command finishes the creation, and leaves
+// no second VM, no orphaned volume and no second etcd member.
 func TestCreateSurvivesAKillAtEachStep(t *testing.T) {
 	runInParallel(t)
 	for _, victim := range sample(slices.Sorted(maps.Keys(victims)), 1) {
@@ -113,7 +112,7 @@ func TestCreateSurvivesAKillAtEachStep(t *testing.T) {
 	}
 }
 
-// firstGuests is a Spec of the first n guests, of which the first are servers.
+// firstGuests returns a Spec of the first n guests, of which the first are servers.
 func (l *lab) firstGuests(n, servers int) string {
 	l.t.Helper()
 	return l.writeEditedSpec(l.spec, func(d doc) {

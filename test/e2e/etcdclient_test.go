@@ -22,7 +22,7 @@ import (
 	"google.golang.org/grpc/backoff"
 )
 
-// etcd is the tests' own probe of the cluster's etcd, past all that is tested.
+// etcd probes the cluster's etcd directly, without using the product.
 type etcd struct {
 	l   *lab
 	tls *tls.Config
@@ -54,7 +54,7 @@ func (l *lab) etcdWith(file func(name string) []byte) *etcd {
 	return &etcd{l, &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}}
 }
 
-// clientFor is a client that asks only the server guest k3s-n.
+// clientFor returns a client that asks only the server guest k3s-n.
 func (e *etcd) clientFor(n int) *clientv3.Client {
 	e.l.t.Helper()
 	// After a long outage, gRPC would wait up to two minutes before it connects again.
@@ -74,7 +74,7 @@ func (e *etcd) clientFor(n int) *clientv3.Client {
 
 const nodesPrefix = "/registry/nodes/"
 
-// nodeUIDs are the uids of all Node objects, read through k3s-n.
+// nodeUIDs returns the uids of all Node objects, read through k3s-n.
 func (e *etcd) nodeUIDs(c *clientv3.Client) map[string]string {
 	e.l.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
@@ -106,7 +106,7 @@ type watched struct {
 }
 
 // watchQuorum writes twice a second through each of the clients, and
-// counts which members answer, until the function that it gives is called.
+// counts which members answer, until the returned function is called.
 func watchQuorum(members ...*clientv3.Client) (stop func() watched) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var mu sync.Mutex
@@ -208,7 +208,7 @@ func (l *lab) mustHaveKeptQuorum(w watched) {
 	}
 }
 
-// watchQuorumOf is watchQuorum for the servers k3s-N. The function that it returns ends the watch and checks the result.
+// watchQuorumOf is like watchQuorum for the servers k3s-N. The function that it returns ends the watch and checks the result.
 func (l *lab) watchQuorumOf(numbers ...int) (check func()) {
 	l.t.Helper()
 	cluster := l.openEtcd("k3s-1")

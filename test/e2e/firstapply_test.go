@@ -21,8 +21,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// The main job as the README tells it, with five hosts, and what
-// people ask of the cluster then.
+// The main job as the README describes it, with five hosts, followed by the usual commands on the new cluster.
 func TestFirstApplyCreatesAUsableCluster(t *testing.T) {
 	runInParallel(t)
 	l := newLab(t, options{hosts: 5})
@@ -277,8 +276,7 @@ func kubeconfigWorks(l *lab) {
 	expect.Contains(l.t, string(body), "k3s-5")
 }
 
-// apiPortIsWatched shows that somebody who came to a host's API port would be
-// seen: every lab looks for that at its end.
+// apiPortIsWatched checks that a connection to a host's API port is detected. Every lab relies on that in its final check.
 func apiPortIsWatched(l *lab) {
 	visits := l.path("hosts/pve1/api-connections")
 	l.fault("api-cert", "pve1", "expired")

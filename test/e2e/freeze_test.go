@@ -17,7 +17,7 @@ import (
 
 const freezeTime = 10 * time.Second
 
-// freezer runs commands while one of its guests, or the agent of one of its hosts, stands still.
+// freezer runs commands while one of its guests, or the agent of one of its hosts, is frozen.
 type freezer struct {
 	*lab
 	random        *rand.Rand

@@ -43,7 +43,7 @@ func (g *guideReader) restoreSavedKeys() {
 	g.must(`cp ../pki/fleet.key ../hlctl.ssh_config .config/homelab; cp ../pki/ca.key .config/homelab/root-ca.key`)
 }
 
-// scenes is what must have happened before a section of the guide, by its heading.
+// scenes returns what must have happened before a section of the guide, by its heading.
 func (g *guideReader) scenes() map[string]func() {
 	l := g.l
 	return map[string]func(){

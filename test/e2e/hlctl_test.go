@@ -135,7 +135,7 @@ func (l *lab) members() []memberDoc {
 	return decode[[]memberDoc](l, 0, l.hlctl("k3s", "members", "-o", "json"))
 }
 
-// plan is hlctl plan -o json with its exit code.
+// plan runs hlctl plan -o json with its exit code.
 func (l *lab) plan(spec string) (planDoc, int) {
 	l.t.Helper()
 	r := l.hlctl("plan", "-f", spec, "-o", "json")
@@ -146,16 +146,16 @@ func (l *lab) plan(spec string) (planDoc, int) {
 	return p, r.exit
 }
 
-// applied is what one hlctl apply --yes -o json left.
+// runResult is the result of one hlctl apply --yes -o json, or of another command that runs a plan.
 type applied struct {
 	exit    int
 	events  []eventDoc
-	summary *summaryDoc // nil when there was no end
+	summary *summaryDoc // nil if the run did not finish
 	stderr  string
 	took    time.Duration
 }
 
-// String is the apply as a failed test shows it: its notes and what failed.
+// String returns the apply as a failed test shows it: its notes and what failed.
 func (a applied) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "hlctl apply: exit %d after %.1f s\n", a.exit, a.took.Seconds())
@@ -172,7 +172,7 @@ func (a applied) String() string {
 	return b.String()
 }
 
-// notes are the texts of an apply's notes of one kind about one guest.
+// notes returns the texts of an apply's notes of one kind about one guest.
 func (a applied) notes(kind, guest string) string {
 	var texts []string
 	for _, e := range a.events {
@@ -183,7 +183,7 @@ func (a applied) notes(kind, guest string) string {
 	return strings.Join(texts, "\n")
 }
 
-// steps are the ids of the steps that the apply began.
+// steps returns the ids of the steps that the apply began.
 func (a applied) steps() []string {
 	var ids []string
 	for _, e := range a.events {
@@ -194,7 +194,7 @@ func (a applied) steps() []string {
 	return ids
 }
 
-// failures are the texts of the steps that failed.
+// failures returns the texts of the steps that failed.
 func (a applied) failures() string {
 	var texts []string
 	for _, e := range a.events {
@@ -205,7 +205,7 @@ func (a applied) failures() string {
 	return strings.Join(texts, "\n")
 }
 
-// applying is an apply at work.
+// activeRun is an apply in progress.
 type applying struct {
 	l      *lab
 	cmd    *exec.Cmd
@@ -218,8 +218,7 @@ type applying struct {
 	err    error
 }
 
-// startApply starts hlctl apply --yes -o json; on is told each event, on a
-// goroutine of its own, and may be nil.
+// startApply starts hlctl apply --yes -o json. Unless on is nil, it is called for each event on a separate goroutine.
 func (l *lab) startApply(config, spec string, on func(eventDoc)) *applying {
 	l.t.Helper()
 	return l.startRun(config, on, "apply", "-f", spec)
@@ -301,7 +300,7 @@ func (a *applying) wait() applied {
 	return a.out
 }
 
-// kill is kill -9 of hlctl.
+// kill runs kill -9 of hlctl.
 func (a *applying) kill() { _ = a.cmd.Process.Signal(syscall.SIGKILL) }
 
 func (l *lab) apply(spec string) applied {
@@ -364,7 +363,7 @@ func (l *lab) mustBeHealthy(names ...string) {
 	}
 }
 
-// agreeOnALeader waits until guests are healthy again whose leader may just have gone.
+// awaitHealthyAfterElection waits until guests are healthy again after etcd may have lost its leader.
 func (l *lab) agreeOnALeader(names ...string) {
 	l.t.Helper()
 	l.eventually(fmt.Sprintf("%s to be healthy", names), func() (bool, string) {
@@ -389,7 +388,7 @@ func (l *lab) awaitState(host, state string) hostDoc {
 	return h
 }
 
-// guestNames are k3s-1..n.
+// guestNames returns k3s-1..n.
 func guestNames(n int) []string {
 	list := make([]string, n)
 	for i := range list {

@@ -24,7 +24,7 @@ func (s *site) packageFlags(version string) []string {
 	return []string{"--from", filepath.Dir(p.file), "--checksum", p.sha256}
 }
 
-// add is hlctl hosts add of one machine, which must succeed.
+// add runs hlctl hosts add of one machine, which must succeed.
 func (s *site) add(m *machine, flags ...string) added {
 	s.t.Helper()
 	r := s.hlctl(append([]string{"hosts", "add", "root@" + m.address, "-o", "json"}, flags...)...)
@@ -168,14 +168,13 @@ func (s *site) recovers() {
 	s.mustChangeNothing(s.spec)
 }
 
-// trouble is what is done to a host.
+// disruption is a fault that is injected on a host.
 type trouble struct {
 	what string
 	make func() (string, bool)
 }
 
-// convergesAgainst applies the Spec, makes trouble at the beginnings of steps, and applies
-// it again until all of it is there.
+// convergesAgainst applies the Spec, injects disruptions at the start of steps, and applies again until the Spec is fulfilled.
 func (s *site) convergesAgainst(troubles map[string]trouble) {
 	s.t.Helper()
 	var made sync.WaitGroup

@@ -32,7 +32,7 @@ func TestHostsAreUpgradedAndRemoved(t *testing.T) {
 	s.stage("the last host is removed with its controller", (*site).removeAllHosts)
 }
 
-// in is the site for a test within its test.
+// in returns the site for a subtest.
 func (s *site) in(t *testing.T) *site {
 	in := *s
 	in.lab = s.lab.in(t)
@@ -48,14 +48,14 @@ func (s *site) in(t *testing.T) *site {
 // upgraded is what hlctl hosts upgrade -o json prints.
 type upgraded []struct{ Name, From, To, Result, Reason string }
 
-// upgrade is hlctl hosts upgrade, with its exit code.
+// upgrade runs hlctl hosts upgrade, with its exit code.
 func (s *site) upgrade(exit int, pack []string) (upgraded, result) {
 	s.t.Helper()
 	r := s.hlctl(append([]string{"hosts", "upgrade", "-o", "json"}, pack...)...)
 	return decode[upgraded](s.lab, exit, r), r
 }
 
-// results are the hosts of an upgrade in their order, with what became of them.
+// results returns the hosts of an upgrade in their order, with what became of them.
 func (u upgraded) results() string {
 	var list []string
 	for _, h := range u {
@@ -64,8 +64,7 @@ func (u upgraded) results() string {
 	return strings.Join(list, ", ")
 }
 
-// survivingProcesses are the processes that must outlive what is done to agents, guests' and members
-// as they are.
+// survivingProcesses returns the kvm processes and cluster memberships that must survive any change to the host agents.
 func (s *site) survivingProcesses() map[string]string {
 	s.t.Helper()
 	list := map[string]string{}
@@ -91,7 +90,7 @@ func (s *site) mustLiveOn(before map[string]string) {
 	})
 }
 
-// pids are the daemons of all machines.
+// pids returns the daemons of all machines.
 func (s *site) pids() map[string]string {
 	s.t.Helper()
 	list := map[string]string{}
@@ -123,8 +122,7 @@ func (m *machine) blockQM() (working func() (bool, string), release func()) {
 	}
 }
 
-// exchangesInMidApply has one guest more made on pve2, and meanwhile what a person does
-// (hlctl hosts upgrade) and what the host does (apt upgrade).
+// upgradeDuringApply creates another guest on pve2, and meanwhile runs hlctl hosts upgrade and apt upgrade.
 func (s *site) exchangesInMidApply() {
 	t := s.t
 	m := s.machines[1]
@@ -224,7 +222,7 @@ func (s *site) mustHaveRolledBack() {
 
 	s.mustLiveOn(before)
 	s.mustBeHealthy(guestNames(4)...)
-	s.mustChangeNothing(s.spec) // which a pause would not let it say
+	s.mustChangeNothing(s.spec) // this would fail during a pause
 }
 
 // upgradeAllHosts brings all to 1.1.
@@ -237,7 +235,7 @@ func (s *site) upgradeAllHosts() {
 		s.t.Errorf("%s, want %s", got, want)
 	}
 
-	// The machines have one clock. A host is begun when the one before is there.
+	// The machines share one clock. A host's upgrade starts only after the previous host is ready.
 	ready := int64(0)
 	for _, i := range []int{1, 2, 0} {
 		have := s.machines[i].unitProperties("hl-agent")
@@ -285,7 +283,7 @@ func (s *site) remove(m *machine, flags ...string) removal {
 	return decode[removal](s.lab, 0, s.hlctl(append([]string{"hosts", "remove", m.name, "--yes", "-o", "json"}, flags...)...))
 }
 
-// remainingGuests are the guests that a removal says it leaves.
+// remainingGuests returns the guests that a removal says it leaves.
 func (r removal) remainingGuests() string {
 	var list []string
 	for _, l := range r.Left {
@@ -294,7 +292,7 @@ func (r removal) remainingGuests() string {
 	return strings.Join(list, ", ")
 }
 
-// specWithoutHost is the Spec without a host and the guests on it.
+// specWithoutHost returns the Spec without a host and the guests on it.
 func (s *site) specWithoutHost(host string) string {
 	return s.writeEditedSpec(s.spec, func(d doc) {
 		delete(at(d, "hosts"), host)
@@ -302,7 +300,7 @@ func (s *site) specWithoutHost(host string) string {
 	})
 }
 
-// removeAndReaddHost takes out a host that answers, and takes it in again.
+// removeAndReaddHost removes a reachable host, and adds it again.
 func (s *site) removeAndReaddHost() {
 	t := s.t
 	m := s.machines[1]
@@ -345,8 +343,8 @@ func (s *site) removeAndReaddHost() {
 	s.mustLiveOn(before)
 }
 
-// removeAndReaddUnreachableHost takes out a host whose power is off, for good when it is on again, and
-// takes it in again with what was kept on it.
+// removeAndReaddUnreachableHost removes a host that is powered off, completes the removal when it is back on,
+// and adds it again with the data that was kept on it.
 func (s *site) removeAndReaddUnreachableHost() {
 	t := s.t
 	m := s.machines[2]

@@ -19,16 +19,15 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// sshHost lends a lab's host to hlctl hosts add: its sshd is in this process, enrolment
-// and daemons are the real programs, and dpkg and systemctl are played, since there is
-// neither here.
+// sshHost makes a lab's host available to hlctl hosts add. Its sshd runs in this process, enrolment and the daemons use
+// the real programs, and dpkg and systemctl are simulated.
 type sshHost struct {
 	*remotetest.Server
 	l        *lab
 	identity string
 	name     string
 	has      []string // addresses
-	root     string   // where the host's files lie
+	root     string   // where the host's files are
 	daemons  []string // that were started
 	mu       sync.Mutex
 	version  string
@@ -46,7 +45,7 @@ func newSSHHost(l *lab, name string, has ...string) *sshHost {
 	return h
 }
 
-// path is where a file of the host lies.
+// path returns where a file of the host is.
 func (h *sshHost) path(file string) string {
 	if strings.HasPrefix(file, h.root) || strings.HasPrefix(file, "--") {
 		return file
@@ -174,7 +173,7 @@ func (h *sshHost) stopDaemon(service string) {
 	h.daemons = slices.DeleteFunc(h.daemons, func(s string) bool { return s == service })
 }
 
-// buildPackage makes the package that hlctl finds, and gives its checksum.
+// buildPackage makes the package that hlctl finds, and returns its checksum.
 func (h *sshHost) buildPackage() string {
 	data := []byte("!<arch>\n")
 	err := os.Mkdir(h.l.path("dist"), 0o700)
@@ -187,7 +186,7 @@ func (h *sshHost) buildPackage() string {
 	return fmt.Sprintf("%x", sha256.Sum256(data))
 }
 
-// add is hlctl hosts add for this host.
+// add runs hlctl hosts add for this host.
 func (h *sshHost) add(more ...string) result {
 	h.l.t.Helper()
 	return h.l.hlctl(slices.Concat([]string{"hosts", "add", "--from", h.l.path("dist")}, h.loginArgs(), more)...)
@@ -195,7 +194,7 @@ func (h *sshHost) add(more ...string) result {
 
 // loginArgs returns the arguments with which hlctl reaches this host.
 func (h *sshHost) loginArgs() []string {
-	// Whoever runs the tests keeps their known hosts.
+	// Do not touch the known_hosts of the user who runs the tests.
 	config := h.l.path("ssh_config")
 	if err := os.WriteFile(config, []byte("UserKnownHostsFile "+h.l.path("known_hosts")+"\n"), 0o600); err != nil {
 		h.l.t.Fatal(err)

@@ -193,8 +193,7 @@ func TestImageDownloadSurvivesAPowerCutOfItsHost(t *testing.T) {
 	})
 }
 
-// User, password and signature of an address are in nothing that anybody is shown or
-// that lies anywhere, but in the Spec itself.
+// The user, password and signature of a URL appear in no output and in no file, except the Spec itself.
 func faultySourcesShowNoSecrets(l *lab) {
 	t := l.t
 	net := newInternet(t)
@@ -275,14 +274,14 @@ func faultySourcesShowNoSecrets(l *lab) {
 	})
 }
 
-// iso is an ISO file.
+// iso returns an ISO file.
 func iso(seed uint64) []byte {
 	content := bootableImage(seed, mib)
 	copy(content[32769:], "CD001")
 	return content
 }
 
-// An ISO file lies where Proxmox looks for it, is in the guest's drive, and is there
+// An ISO file is where Proxmox looks for it, is in the guest's drive, and is there
 // again when the guest is recreated.
 func isoIsInTheDrive(l *lab) {
 	t := l.t
@@ -341,8 +340,7 @@ func isoIsInTheDrive(l *lab) {
 	l.mustLeaveNothing()
 }
 
-// What a host lacks for an image is refused before the image is fetched: no more of it
-// is read than its beginning. The other guests are made.
+// A host that cannot hold an image is refused before the download, after only the image's header was read. The other guests are created.
 func unfitHostsDownloadNothing(l *lab) {
 	t := l.t
 	net := newInternet(t)
@@ -407,7 +405,7 @@ func unfitHostsDownloadNothing(l *lab) {
 	l.mustLeaveNothing()
 }
 
-// qcow2Header is the beginning of a qcow2 image of that virtual size.
+// qcow2Header returns the beginning of a qcow2 image of that virtual size.
 func qcow2Header(size uint64) []byte {
 	h := make([]byte, 104)
 	copy(h, "QFI\xfb\x00\x00\x00\x03")

@@ -42,9 +42,8 @@ func (l *lab) mustBeMadeOf(guest string, content []byte) {
 	}
 }
 
-// What an image's name stands for is decided at its first fetch. When the file on the
-// WAN becomes another one, nobody notices until --newest; and guests are recreated from
-// what they were made of, which prune leaves where it is.
+// An image is pinned at its first download. A change of the file on the WAN is ignored until --newest.
+// Guests are recreated from their original image, which prune keeps.
 func imageIsPinnedUntilNewest(l *lab) {
 	t := l.t
 	net := newInternet(t)

@@ -37,7 +37,7 @@ func newInternet(t *testing.T) *internet {
 	}
 	server := wan.Start(mux)
 	t.Cleanup(func() {
-		server.CloseClientConnections() // whoever waits at a gate goes on
+		server.CloseClientConnections() // releases requests that wait at a barrier
 		server.Close()
 	})
 	return &internet{strings.TrimPrefix(server.URL, "https://"), mux}
@@ -73,7 +73,7 @@ func (n *internet) url(path string) string { return "https://" + n.address + pat
 
 const mib = 1 << 20
 
-// bootableImage is a disk image that the lab boots, of bytes that no other seed gives.
+// bootableImage returns a disk image that the lab boots, of bytes that no other seed gives.
 func bootableImage(seed uint64, size int) []byte {
 	image := make([]byte, size)
 	random := rand.New(rand.NewPCG(seed, 4))
@@ -91,7 +91,7 @@ func sha256Of(content []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// specWithImages is the lab's Spec with these images and guests instead of its own. What a
+// specWithImages returns the lab's Spec with these images and guests instead of its own. What a
 // guest does not say is that of a small VM that is in no cluster.
 func (l *lab) specWithImages(images, guests doc, more ...func(doc)) string {
 	l.t.Helper()
@@ -129,7 +129,7 @@ func (l *lab) specWithImages(images, guests doc, more ...func(doc)) string {
 	})
 }
 
-// standby is a guest that is made and not started.
+// stoppedGuest returns the Spec of a guest that is created and not started.
 func standby(host, image string) doc { return doc{"host": host, "image": image, "state": "stopped"} }
 
 // imageDoc is one line of hlctl images -o json.
@@ -146,13 +146,13 @@ type imageDoc struct {
 	Template  *int32 `json:"template"`
 }
 
-// images are the image files that hlctl shows, of one name.
+// images returns the image files that hlctl shows, of one name.
 func (l *lab) images(name string) []imageDoc {
 	l.t.Helper()
 	return slices.DeleteFunc(decode[[]imageDoc](l, 0, l.hlctl("images", "-o", "json")), func(d imageDoc) bool { return d.Name != name })
 }
 
-// imageFiles are the files of an image in a host's folder for them, also hidden ones.
+// imageFiles returns the files of an image in a host's folder for them, also hidden ones.
 func (l *lab) imageFiles(host, image string) []string {
 	l.t.Helper()
 	entries, err := os.ReadDir(l.host(host, "var/lib/vz/template/homelab"))
@@ -234,7 +234,7 @@ func (l *lab) mustNotBeMade(guest string) {
 	}
 }
 
-// writeAt puts something onto a VM's disk, past the VM.
+// writeAt writes directly into a VM's disk file.
 func (l *lab) writeAt(file string, at int64, data []byte) {
 	l.t.Helper()
 	f, err := os.OpenFile(file, os.O_WRONLY, 0)
@@ -255,7 +255,7 @@ func mustHaveServed(t *testing.T, s *wan.Server, size int, least, most float64) 
 	}
 }
 
-// describeRequests is what a server was asked for, for a failed test.
+// describeRequests returns what a server was asked for, for a failed test.
 func describeRequests(s *wan.Server) string {
 	var b strings.Builder
 	for _, r := range s.Requests() {
@@ -264,9 +264,8 @@ func describeRequests(s *wan.Server) string {
 	return b.String()
 }
 
-// gate holds a server up at an offset until it is opened. Who came to it first gets
-// no further all the same: to the server a host without power looks like one that
-// takes its time.
+// barrier blocks a server at an offset until it is released. The first request stays blocked even then, because to the server
+// a host without power looks like a slow host.
 type gate struct {
 	at            int64
 	reached, open chan struct{}
@@ -274,7 +273,7 @@ type gate struct {
 	first         <-chan struct{} // the end of its request
 }
 
-// newGateAt closes a gate at an offset of what the server sends.
+// newBarrierAt blocks the server's responses at an offset.
 func newGateAt(s *wan.Server, at int64) *gate {
 	g := &gate{at: at, reached: make(chan struct{}), open: make(chan struct{})}
 	s.Change(func(s *wan.Server) {
@@ -301,7 +300,7 @@ func newGateAt(s *wan.Server, at int64) *gate {
 
 func (g *gate) release() { g.opening.Do(func() { close(g.open) }) }
 
-// await waits until somebody stands at the gate.
+// await waits until a request has reached the barrier.
 func (g *gate) await(t *testing.T, a *applying) {
 	t.Helper()
 	select {

@@ -25,7 +25,7 @@ func TestInstallationOfAFirstHost(t *testing.T) {
 	l.stage("a host is added with one command", hostIsAddedOverSSH)
 }
 
-// start starts a program that ends with the test, and gives its log's file.
+// start starts a program that ends with the test, and returns its log's file.
 func (l *lab) start(name, program string, args ...string) (log string) {
 	l.t.Helper()
 	log = l.path("log", name+".log")
@@ -110,7 +110,7 @@ func fleetIsInstalledByHand(l *lab) {
 		r.wantStdout(t, "enrolled as agent@pve1 of fleet home")
 	}
 
-	// The token is worth nothing to another one, who has the line from a history.
+	// The token is useless to somebody who finds the line in a shell history.
 	r = l.runPastedLine(strings.ReplaceAll(token.Command, "--token -", "--token - --config "+in("thief.yaml")+" --state "+in("thief")))
 	if r.exit == 0 {
 		t.Errorf("exit code = 0, want the used token refused\n%s", r)
@@ -136,7 +136,7 @@ func fleetIsInstalledByHand(l *lab) {
 	r.wantExit(t, 0)
 	expect.Contains(t, inOneLine(r.stdout), "for agent@pve1", "was used by another key")
 
-	// Again: all that is there stays.
+	// A second init keeps everything that exists.
 	r = l.hlctl(init...)
 	r.wantExit(t, 0)
 	expect.Absent(t, r.stdout, "Created for")

@@ -83,8 +83,8 @@ func firewallRulesSurvive(l *lab) {
 	}
 }
 
-// k3s is ready for systemd, with a Ready Node, and ends a second later. The only server gets back all that
-// it had. Where the typo stays on a node all the same, the corrected Spec repairs it.
+// With the typo, k3s reports ready to systemd, has a Ready Node, and exits a second later. The only server is rolled back
+// completely. If the typo still remains on a node, the corrected Spec repairs that node.
 func typoIsRolledBack(l *lab) {
 	with := func(arg, proxy string) string {
 		return l.writeEditedSpec(l.spec, func(d doc) {

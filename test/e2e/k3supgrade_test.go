@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// release is a k3s binary of another version, as hosts hold it.
+// release writes a k3s binary of another version, as hosts hold it.
 func (l *lab) release(version string) string {
 	l.t.Helper()
 	file := filepath.Join(l.dir, "files", "k3s-"+version)
@@ -21,7 +21,7 @@ func (l *lab) release(version string) string {
 	return file
 }
 
-// versions are the versions of all Nodes, each once.
+// versions returns the versions of all Nodes, each once.
 func (l *lab) versions() string {
 	l.t.Helper()
 	cluster := decode[struct{ Nodes []struct{ Version string } }](l, 0, l.hlctl("k3s", "status", "-o", "json"))

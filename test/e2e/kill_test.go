@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// victims are whom kill -9 hits; each gives the function that does it at once,
-// looked up before the apply begins.
+// victims are the programs that can be killed. Each entry looks up the process before the apply begins, and returns
+// a function that kills it at once.
 var victims = map[string]func(l *lab, host string, a *applying) func(){
 	"controller": func(l *lab, _ string, _ *applying) func() { return l.killFunc(l.controllerPID("controller-1")) },
 	"agent":      func(l *lab, host string, _ *applying) func() { return l.killFunc(l.agentPID(host)) },
@@ -25,19 +25,18 @@ func (l *lab) killFunc(pid int, ok bool) func() {
 	if !ok {
 		l.t.Fatal("it does not run, so it cannot be killed")
 	}
-	return func() { _ = syscall.Kill(pid, syscall.SIGKILL) } // one that ended by itself is as dead
+	return func() { _ = syscall.Kill(pid, syscall.SIGKILL) } // the process may have exited already
 }
 
-// killWhen applies, kills at the first event that is it, and starts at once what
-// was killed, as systemd would. It returns when the apply has ended, and that is
-// its to say how.
+// killWhen runs an apply, kills at the first matching event, and restarts the killed programs at once, as systemd would.
+// It returns the apply's result without checking it.
 func (l *lab) killWhen(spec, what string, is func(eventDoc) bool, aim func(*applying) func(eventDoc)) applied {
 	l.t.Helper()
 	return l.killIn(what, is, aim, "apply", "-f", spec)
 }
 
-// killIn is killWhen for any command of hlctl that carries out a plan. On a busy machine the cluster may
-// look ill for a moment: then the command does nothing yet, and is typed again, as a person would.
+// killIn is like killWhen for any command of hlctl that runs a plan. On a busy machine the cluster can briefly look unhealthy.
+// The command then does nothing, and is repeated as a user would repeat it.
 func (l *lab) killIn(what string, is func(eventDoc) bool, aim func(*applying) func(eventDoc), args ...string) applied {
 	l.t.Helper()
 	for again := 3; ; again-- {
@@ -138,7 +137,7 @@ func (l *lab) killAtEachStep(chosen func(verb string) bool, args ...string) (ver
 	}
 }
 
-// mustResume is killAtEachStep, and wants steps with these verbs in this order. CI kills at one of these verbs only.
+// mustResume is like killAtEachStep, and wants steps with these verbs in this order. CI kills at one of these verbs only.
 func (l *lab) mustResume(verbs string, args ...string) {
 	l.t.Helper()
 	want := strings.Fields(verbs)

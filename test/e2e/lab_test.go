@@ -48,12 +48,11 @@ type lab struct {
 	// enter comes before hlctl where the lab has a network of its own, and a home.
 	enter []string
 	home  string
-	// patience is how long a run may take, if that is more than commandLimit.
+	// runTimeout is how long a run may take, if that is longer than commandTimeout.
 	patience time.Duration
 }
 
-// newLab starts a lab. It ends with the test; then nothing of it may be left
-// running, and nobody may have come to a host's API port.
+// newLab starts a lab that stops with the test. No process may then be left, and nothing may have connected to a host's API port.
 func newLab(t *testing.T, o options) *lab {
 	t.Helper()
 	l := emptyLab(t)
@@ -98,7 +97,7 @@ func emptyLab(t *testing.T) *lab {
 	return l
 }
 
-// up is hl-lab up --detach.
+// up runs hl-lab up --detach.
 func (l *lab) up(args ...string) {
 	l.t.Helper()
 	r := run(l.t, "hl-lab", append([]string{"up", "--dir", l.dir, "--detach"}, args...)...)
@@ -180,7 +179,7 @@ func (l *lab) host(name string, elem ...string) string {
 	return l.path(append([]string{"hosts", name, "root"}, elem...)...)
 }
 
-// result is what a program left.
+// result is the output and exit code of a program.
 type result struct {
 	argv           []string
 	stdout, stderr string
@@ -208,7 +207,7 @@ func run(t *testing.T, program string, args ...string) result {
 	return runIn(t, nil, program, args...)
 }
 
-// runIn is run with a command before the program's.
+// runIn is like run with a command before the program's.
 func runIn(t *testing.T, enter []string, program string, args ...string) result {
 	t.Helper()
 	return runWithin(t, commandLimit, enter, program, args...)
@@ -245,7 +244,7 @@ func (l *lab) hlctl(args ...string) result {
 	return runWithin(l.t, max(commandLimit, l.patience), l.networkPrefix(), "hlctl", append([]string{"--config", l.config}, args...)...)
 }
 
-// networkPrefix is what comes before a program that is to be in the lab's network.
+// networkPrefix returns what comes before a program that is to be in the lab's network.
 func (l *lab) networkPrefix() []string {
 	if l.enter == nil {
 		return nil
@@ -253,7 +252,7 @@ func (l *lab) networkPrefix() []string {
 	return append(slices.Clone(l.enter), "--net", "--", "env", "HOME="+l.home)
 }
 
-// qm is an administrator's hand on a host; it must succeed.
+// qm runs qm on a host as an administrator. The command must succeed.
 func (l *lab) qm(host string, args ...string) string {
 	l.t.Helper()
 	r := run(l.t, "hl-lab", append([]string{"qm", "--dir", l.dir, host}, args...)...)
@@ -261,17 +260,17 @@ func (l *lab) qm(host string, args ...string) string {
 	return r.stdout
 }
 
-// fault breaks or mends something.
+// fault injects a fault, or switches it off.
 func (l *lab) fault(kind, target string, values ...string) {
 	l.t.Helper()
 	run(l.t, "hl-lab", append([]string{"fault", "--dir", l.dir, kind, target}, values...)...).mustExit(l.t, 0)
 }
 
-// hangLimit ends a wait that would never end. It says nothing about how fast the product must be.
+// hangTimeout stops a wait that would never finish. It is not a speed requirement for the product.
 const hangLimit = 3 * time.Minute
 
-// eventually asks until ok says yes, or fails the test with the last answer.
-// Each question starts a program, so it asks less often the longer it has waited.
+// eventually polls until ok returns true, or fails the test with the last answer. Each poll starts a program,
+// so the interval grows over time.
 func (l *lab) eventually(what string, ok func() (bool, string)) {
 	l.t.Helper()
 	began := time.Now()
@@ -293,7 +292,7 @@ type process struct {
 	argv []string
 }
 
-// processes are those of our programs that name the lab's folder.
+// processes returns those of our programs that name the lab's folder.
 func (l *lab) processes() []process {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -318,7 +317,7 @@ func (l *lab) processes() []process {
 	return list
 }
 
-// find is the one process whose arguments match.
+// find returns the one process whose arguments match.
 func (l *lab) find(what string, match func(argv string) bool) (int, bool) {
 	var found []int
 	for _, p := range l.processes() {
@@ -351,7 +350,7 @@ func (l *lab) controllerPID(name string) (int, bool) {
 	return l.find(name, func(argv string) bool { return strings.Contains(argv, "/controllers/"+name+"/controller.yaml") })
 }
 
-// kill is kill -9, and waits until the process is gone.
+// kill runs kill -9, and waits until the process is gone.
 func (l *lab) kill(pid int) {
 	l.t.Helper()
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {

@@ -53,7 +53,7 @@ type call struct {
 	WallMS      int64     `json:"wall_ms"`
 }
 
-// byHand says whether an administrator or the machine itself made the call.
+// byHand reports whether an administrator or the machine itself made the call.
 func (c call) byHand() bool {
 	return slices.ContainsFunc(c.Environment, func(v string) bool { return strings.HasPrefix(v, "HL_LAB_HAND=") })
 }
@@ -74,7 +74,7 @@ func (c call) isMutating() bool {
 	return !slices.Contains(readOnly[filepath.Base(c.Argv[0])], verb)
 }
 
-// calls are all calls of simulated programs so far.
+// calls returns all calls of simulated programs so far.
 func (l *lab) calls() []call {
 	l.t.Helper()
 	data, err := os.ReadFile(l.path("calls.jsonl"))
@@ -97,7 +97,7 @@ type conf struct {
 	host, vmid, name, text string
 }
 
-// confs are the configuration files of all VMs, as they lie on the hosts.
+// confs returns the configuration files of all VMs, as they are on the hosts.
 func (l *lab) confs() []conf {
 	l.t.Helper()
 	files, err := filepath.Glob(l.path("hosts", "*", "root", "etc/pve/qemu-server/*.conf"))
@@ -122,7 +122,7 @@ func (l *lab) confs() []conf {
 	return list
 }
 
-// confOf is the configuration of the one VM of a name.
+// confOf returns the configuration of the one VM of a name.
 func (l *lab) confOf(name string) conf {
 	l.t.Helper()
 	var found []conf
@@ -137,7 +137,7 @@ func (l *lab) confOf(name string) conf {
 	return found[0]
 }
 
-// volumes are the disk volumes that lie on a host's storages, by volume id.
+// volumes returns the disk volumes that are on a host's storages, by volume id.
 func (l *lab) volumes(host string) []string {
 	l.t.Helper()
 	var list []string
@@ -165,7 +165,7 @@ func (l *lab) volumes(host string) []string {
 	}
 
 	slices.Sort(list)
-	return slices.Compact(list) // a guest's files lie beside its volume
+	return slices.Compact(list) // a guest's files are beside its volume
 }
 
 func (l *lab) hostNames() []string {
@@ -183,7 +183,7 @@ func (l *lab) hostNames() []string {
 
 var generationInMark = regexp.MustCompile(`(?::|%3A)([0-9]+)(?::|%3A)[0-9a-f]{32}`)
 
-// uniqueKey is what no two VMs may share: the name, and of a retained disk its generation too. Each host has its own templates.
+// uniqueKey returns what no two VMs may share: the name, and of a retained disk its generation too. Each host has its own templates.
 func (c conf) uniqueKey() string {
 	if strings.HasPrefix(c.name, "hl-template-") {
 		return c.name + " " + c.host
@@ -252,7 +252,7 @@ func (l *lab) mustHaveNoIntent(host string) {
 	}
 }
 
-// guestFiles is where a guest's files lie.
+// guestFiles returns where a guest's files are.
 func (l *lab) guestFiles(name string) string {
 	l.t.Helper()
 	c := l.confOf(name)
@@ -266,7 +266,7 @@ func (l *lab) guestFiles(name string) string {
 	return ""
 }
 
-// written is what was written of a file: disks are large and sparse.
+// readSparseFile returns a file's data without its holes, because disks are large and sparse.
 func written(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -17,7 +17,7 @@ type lifeEvent struct {
 	happen func(*life)
 }
 
-// wishes are changes of the Spec and commands. They need no healthy fleet, so a fault or a kill can meet them.
+// operations are changes of the Spec and commands. They need no healthy fleet, so they can be combined with a fault or a kill.
 var wishes = []lifeEvent{
 	{"other memory", func(l *life) { l.set(l.anyGuest(), "memory", fmt.Sprint(1024+128*l.random.IntN(9), "MiB")) }},
 	{"other CPUs", func(l *life) { l.set(l.anyGuest(), "cpus", 1+l.random.IntN(3)) }},
@@ -324,7 +324,7 @@ var episodes = []lifeEvent{
 	{"a VM that was made by hand is adopted", (*life).adoptVM},
 }
 
-// drawEvent returns the next event: an episode, a wish, a wish during one fault or two, or a wish that a kill interrupts.
+// drawEvent returns the next event: an episode, or an operation that runs alone, during one or two faults, or with a kill.
 func (l *life) drawEvent() lifeEvent {
 	wish := l.anyWish()
 	one, two := mishaps[l.random.IntN(len(mishaps))], mishaps[l.random.IntN(len(mishaps))]

@@ -14,8 +14,8 @@ import (
 // longestFault ends a fault while a command still waits for it.
 const longestFault = 15 * time.Second
 
-// mishap is a fault of the lab, and the one that ends it. Without an end, the product's advice must end it. GUEST,
-// MEMBER and HOST stand for a random one.
+// faultPair is a fault of the lab, and the fault command that clears it. If end is empty, the product's advice must clear it.
+// GUEST, MEMBER and HOST stand for a random guest, node and host.
 type mishap struct{ begin, end string }
 
 var mishaps = []mishap{
@@ -53,7 +53,7 @@ func (l *life) startFault(t mishap, targets *strings.Replacer) (end func()) {
 			return
 		}
 		l.tryFault("%s", targets.Replace(t.end))
-		// The lab finds a fault of the wire by the guest's name and host, and the wish may have changed those.
+		// The lab finds a network fault by the guest's name and host, and the operation may have changed those.
 		wires, _ := filepath.Glob(l.path("hosts/*/wire"))
 		l.remove(wires...)
 	})
@@ -67,7 +67,7 @@ func (l *life) startFault(t mishap, targets *strings.Replacer) (end func()) {
 	}
 }
 
-// during lets a wish meet faults. Each has another host, so that it can end while the other lasts.
+// runDuringFaults runs an operation during faults. Each fault is on another host, so that one can clear while the other lasts.
 func (l *life) during(wish lifeEvent, faults ...mishap) {
 	l.faulty = true
 	l.quorumMayEnd = len(faults) > 1
@@ -82,7 +82,7 @@ func (l *life) during(wish lifeEvent, faults ...mishap) {
 	}
 }
 
-// interrupt causes a fault when a random step of the wish starts. A fault of a host meets the host of that step.
+// interrupt injects a fault when a random step of the operation starts. A host fault hits the host of that step.
 func (l *life) interrupt(t mishap, wish lifeEvent) {
 	steps := 1 + l.random.IntN(1+l.random.IntN(12))
 	other := l.anyHost()

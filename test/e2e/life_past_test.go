@@ -16,7 +16,7 @@ func (l *life) recoverController(more string) {
 	l.cause("controller-start controller-1 %s", l.path("pki", "controller-controller-1"))
 }
 
-// recoverOlderBackup gives a new controller records that have missed a wish. The files of the Specs are up to date.
+// recoverOlderBackup gives a new controller records that have missed an operation. The files of the Specs are up to date.
 func (l *life) recoverOlderBackup() {
 	dir := l.t.TempDir()
 	l.ask("backup create")
@@ -32,7 +32,7 @@ func (l *life) recoverOlderBackup() {
 	l.trial.unapplied = true
 }
 
-// adoptVM has a VM that was made by hand live through a wish as a guest, and then deletes it.
+// adoptVM adopts a VM that was created by hand, runs an operation, and then deletes the VM.
 func (l *life) adoptVM() {
 	name := l.newName("found")
 	vm := conf{host: "pve1", vmid: fmt.Sprint(700 + l.counted), name: name}

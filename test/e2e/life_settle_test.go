@@ -123,8 +123,8 @@ func (l *life) nextCommand(status statusDoc, plan result, name string, unapplied
 	return "", false
 }
 
-// firstOf returns the first command among the ways that changes something, unless a wait comes before it. A long wait is for a
-// host's boot, which the lab ends at once.
+// firstMutatingFix returns the first command among the fixes that changes something, unless a wait comes before it.
+// A long wait is for a host's boot, which the lab skips.
 func (l *life) firstOf(ways []fixDoc) (command string, waits bool) {
 	for _, w := range ways {
 		switch {

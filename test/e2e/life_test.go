@@ -24,7 +24,7 @@ const (
 	lifeVar, fixedLives = "HOMELAB_LIFE", "10:2,19:2"
 	// onlyVar limits a life to the events whose names match a regular expression.
 	onlyVar = "HOMELAB_LIFE_ONLY"
-	// mostCommands may be typed for each Spec after an event. settleLimit also covers the time that the fleet needs by itself.
+	// maxCommands may be typed for each Spec after an event. settleTimeout also covers the time that the fleet needs by itself.
 	mostCommands = 5
 	settleLimit  = 3 * time.Minute
 	// readingTime passes between a command and the next probe.

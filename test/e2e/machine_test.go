@@ -14,7 +14,7 @@ import (
 	"syscall"
 )
 
-// labOnMachine is where the lab's folder lies on the machines: agents take files only
+// labOnMachine is where the lab's folder is on the machines: agents take files only
 // from there.
 const labOnMachine = "/var/lib/homelab"
 
@@ -100,7 +100,7 @@ func (m *machine) answerAt(guest int) {
 	}
 }
 
-// file is a file of the machine, in the layer that is its own.
+// file returns a file of the machine, in the layer that is its own.
 func (m *machine) file(name string) string { return m.s.path(m.name, "upper", name) }
 
 func (m *machine) write(name string, mode os.FileMode, text string) {
@@ -170,21 +170,21 @@ func (m *machine) awaitUp() {
 	})
 }
 
-// sshArgs are the options of ssh and scp.
+// sshArgs returns the options of ssh and scp.
 func (s *site) sshArgs() []string {
 	return []string{"-F", "none", "-i", s.key(), "-o", "BatchMode=yes", "-o", "UserKnownHostsFile=" + s.path("home", ".ssh", "known_hosts"),
 		"-o", "ConnectTimeout=60", "-o", "LogLevel=ERROR", "-o", "ControlPath=none",
 		"-o", "KexAlgorithms=curve25519-sha256", "-c", "aes128-gcm@openssh.com"} // cheaper than the defaults
 }
 
-// shell is a command of root's, logged in by SSH.
+// shell returns a command of root's, logged in by SSH.
 func (m *machine) shell(command string) *exec.Cmd {
 	argv := append(append([]string{}, m.s.enter...), "--net", "--", "ssh")
 	argv = append(append(argv, m.s.sshArgs()...), "root@"+m.address, command)
 	return inOwnSession(exec.Command(argv[0], argv[1:]...))
 }
 
-// try runs a command of root's and gives its output and whether it succeeded.
+// try runs a command of root's and returns its output and whether it succeeded.
 func (m *machine) try(command string) (string, bool) {
 	out, err := m.shell(command).CombinedOutput()
 	return strings.TrimSpace(string(out)), err == nil
@@ -202,7 +202,7 @@ func (m *machine) mustRunAsRoot(command string, stdin ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// copy is scp -r.
+// copy runs scp -r.
 func (m *machine) copy(from, to string) {
 	m.s.t.Helper()
 	argv := append(append([]string{}, m.s.enter...), "--net", "--", "scp", "-r")
@@ -212,7 +212,7 @@ func (m *machine) copy(from, to string) {
 	}
 }
 
-// journal is what the units' journal holds of a unit.
+// journal returns what the units' journal holds of a unit.
 func (m *machine) journal(unit string) string {
 	m.s.t.Helper()
 	return m.mustRunAsRoot("journalctl --sync && journalctl --no-pager -o cat -u " + unit)

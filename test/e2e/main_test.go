@@ -21,12 +21,11 @@ import (
 // bin is the folder of the programs under test.
 var bin string
 
-// reaper takes the folders of labs, one a line, and ends what is left of
-// them when the tests are gone, however they went: a timeout or Ctrl-C runs no
-// cleanup.
+// reaper receives the folders of labs, one on each line. It stops the leftover labs after the test process has exited,
+// because a timeout or Ctrl-C runs no cleanup.
 var reaper io.Writer
 
-// reaperVar makes the test binary the undertaker; it holds bin.
+// reaperVar makes the test binary act as the reaper. Its value is bin.
 const reaperVar = "HOMELAB_E2E_UNDERTAKER"
 
 func TestMain(m *testing.M) {
@@ -49,7 +48,7 @@ func TestMain(m *testing.M) {
 // runInParallel runs a test beside others.
 func runInParallel(t *testing.T) { t.Parallel() }
 
-// sweepsAll is true in the release check, which tries every case where CI tries a sample.
+// sweepsAll returns true in the release check, which tries every case where CI tries a sample.
 func sweepsAll() bool { return os.Getenv("SWEEP") == "all" }
 
 // sample returns n evenly spaced cases of one behaviour, or all of them in the release check. Two cases are the first and the last.
@@ -73,8 +72,7 @@ func skipForMissing(t *testing.T, what string) {
 	t.Skipf("there is no %s on this machine; make test-deps installs it", what)
 }
 
-// prepare finds the programs, makes one folder for all that these tests and the
-// programs put into the temporary one, and starts the undertaker.
+// prepare finds the programs, creates one temporary folder for the tests and the programs, and starts the reaper.
 func prepare() error {
 	dir := os.Getenv("HOMELAB_BIN")
 	if dir == "" {
@@ -105,8 +103,7 @@ func prepare() error {
 
 	cmd := exec.Command(self, tmp)
 	cmd.Env = append(os.Environ(), reaperVar+"="+bin)
-	// A session of its own: Ctrl-C is not meant for it. Its output is not ours:
-	// go test would wait for it.
+	// The reaper has its own session, so that Ctrl-C does not reach it. It does not share our output, or go test would wait for it.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -116,8 +113,8 @@ func prepare() error {
 	return cmd.Start()
 }
 
-// stopLeftoverLabs ends the labs whose folders were told and not taken back ("-" before
-// the folder), and removes the tests' temporary folder, once the tests are gone.
+// stopLeftoverLabs waits until the tests have exited. It then stops the labs that are still registered, and removes the
+// temporary folder. A line with "-" before the folder unregisters a lab.
 func stopLeftoverLabs(bin, tmp string) {
 	left := map[string]bool{}
 	lines := bufio.NewScanner(os.Stdin)

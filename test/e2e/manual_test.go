@@ -215,7 +215,7 @@ func referenceCommandsWork(l *lab) {
 	}
 }
 
-// manualCommands are the commands to type, each once. Those that add certificates come late, because a new root
+// manualCommands returns the commands to type, each once. Those that add certificates come late, because a new root
 // would wait for their users. Those that take certificates away come last.
 func manualCommands(t *testing.T) []string {
 	t.Helper()

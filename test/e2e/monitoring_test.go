@@ -54,7 +54,7 @@ func (l *lab) enableScraping() string {
 	return jobs.String()
 }
 
-// prometheus is a running one, by its address.
+// prometheus is the address of a running Prometheus.
 type prometheus string
 
 // callAPI calls its API, and decodes the data of the answer.
@@ -75,7 +75,7 @@ func (p prometheus) callAPI(t *testing.T, path string, data any) error {
 	return nil
 }
 
-// firingAlerts are the alerts that fire, with their summaries.
+// firingAlerts returns the alerts that fire, with their summaries.
 func (p prometheus) firingAlerts(t *testing.T) (names []string) {
 	t.Helper()
 	var got struct {
@@ -95,7 +95,7 @@ func (p prometheus) firingAlerts(t *testing.T) (names []string) {
 	return names
 }
 
-// startPrometheus starts Debian's Prometheus on the lab, with our rules and no patience.
+// startPrometheus starts Debian's Prometheus on the lab, with our alert rules but without their delays.
 func (l *lab) startPrometheus(program, jobs string) prometheus {
 	l.t.Helper()
 	rules, err := os.ReadFile("../../deploy/monitoring/homelab.rules.yml")

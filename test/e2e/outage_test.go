@@ -100,9 +100,8 @@ func (l *lab) mustTimeOut(address string) {
 	}
 }
 
-// applyUntilHealthy applies until all is well. Guests start with their host
-// by themselves, and until their kubelet has spoken again an apply may leave
-// them as not known; it must not fail at anything.
+// applyUntilHealthy applies until all guests are healthy. Guests start with their host, and an apply may report their state
+// as unknown until their kubelet reports again. No step may fail.
 func (l *lab) applyUntilHealthy(spec string) {
 	l.t.Helper()
 	l.eventually("apply completes what came back", func() (bool, string) {

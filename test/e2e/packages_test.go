@@ -25,7 +25,7 @@ type debian struct {
 	dir string
 }
 
-// debianTar is a small Debian, which make test-deps has fetched.
+// debianTar returns a small Debian, which make test-deps has fetched.
 func debianTar() string { return filepath.Join(bin, "deps", "debian.tar") }
 
 // unpackedDebian is the folder of one that is not written to.
@@ -47,7 +47,7 @@ func unpackDebian(tar string) (string, error) {
 	return dir, err
 }
 
-// debianBase is what the machines of a site start from.
+// debianBase returns what the machines of a site start from.
 func debianBase(t *testing.T) string {
 	t.Helper()
 	needsDebian(t)
@@ -86,7 +86,7 @@ func newDebian(t *testing.T) *debian {
 	return d
 }
 
-// run runs a program in the root folder and gives what it says.
+// run runs a program in the root folder and returns what it says.
 func (d *debian) run(args ...string) string {
 	d.t.Helper()
 	cmd := inOwnSession(exec.CommandContext(d.t.Context(), "chroot", append([]string{d.dir}, args...)...))
@@ -109,13 +109,13 @@ func (d *debian) write(name, text string) {
 	}
 }
 
-// read is a file's text, and nothing for one that is not there.
+// read returns a file's text, and nothing for one that is not there.
 func (d *debian) read(name string) string {
 	data, _ := os.ReadFile(filepath.Join(d.dir, name))
 	return string(data)
 }
 
-// files are all below the root folder but what dpkg writes for itself.
+// files returns all below the root folder but what dpkg writes for itself.
 func (d *debian) files() []string {
 	d.t.Helper()
 	var all []string
@@ -284,7 +284,7 @@ func purgeKeepsKeys(d *debian, first, second string) {
 	}
 	expect.Equal(t, "info.Mode.Perm", info.Mode().Perm(), 0o700)
 
-	// Another life: what was kept of the first one stays beside it.
+	// A second installation: the data that was kept from the first stays beside it.
 	d.run("dpkg", "-i", second)
 	d.write("var/lib/hl-agent/ssh_key", "second key")
 	d.run("dpkg", "-P", "homelab")
@@ -294,7 +294,7 @@ func purgeKeepsKeys(d *debian, first, second string) {
 	}
 	expect.Equal(t, "keys", len(keys), 2)
 
-	// And one in which there was nothing to keep says nothing.
+	// A purge with nothing to keep reports nothing.
 	d.run("dpkg", "-i", second)
 	if said := d.run("dpkg", "-P", "homelab"); strings.Contains(said, "kept") {
 		t.Errorf("nothing was there: %s", said)
@@ -317,7 +317,7 @@ cd / && dpkg -P homelab && echo "left: $(ls -A /var/lib/hl-agent) $(cat /var/lib
 	expect.Contains(t, said, "\n  /var/lib/hl-agent/snapshots\n", "/agent/saved\n", "left: snapshots etcd\n")
 }
 
-// What systemd is asked for, where it runs: by a stand-in that writes it down.
+// packageCallsSystemd checks the package's calls of systemd, with a stand-in that logs them.
 func packageCallsSystemd(d *debian, first, second string) {
 	t := d.t
 	d.write("run/systemd/system/.keep", "")

@@ -175,7 +175,7 @@ func (a realAgent) inspect(req *agentv1.InspectRequest) *agentv1.InspectResponse
 	return resp
 }
 
-// ran is how a step has ended.
+// stepResult is the result of a step.
 type ran struct {
 	*agentv1.StepResult
 	err      error

@@ -97,7 +97,7 @@ func (r release) has(since string) bool {
 	return err == nil
 }
 
-// runFrom is run for a program in another folder.
+// runFrom is like run for a program in another folder.
 func runFrom(t *testing.T, dir, program string, args ...string) result {
 	t.Helper()
 	path, err := filepath.Rel(bin, filepath.Join(dir, program))

@@ -83,8 +83,8 @@ func runStopsAtCtrlC(l *lab) {
 	l.mustHaveNoIntent("pve1")
 }
 
-// exampleValidates wants the example of the documentation to be right but for the key file that nobody has: a warning
-// for who only validates, a fault for who wants to do something.
+// exampleValidates checks that the documentation's example is valid except for its missing key file.
+// That is a warning for validate, and an error for commands that act.
 func exampleValidates(l *lab) {
 	t := l.t
 	emptyHome := []string{"env", "HOME=" + l.t.TempDir()}

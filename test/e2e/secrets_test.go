@@ -14,7 +14,7 @@ import (
 )
 
 // watchProcesses collects arguments and environments of all processes of the
-// lab, until the function it gives is called.
+// lab, until the returned function is called.
 func (l *lab) watchProcesses() (stop func() []string) {
 	end := make(chan struct{})
 	done := make(chan struct{})
@@ -56,8 +56,7 @@ func (l *lab) watchProcesses() (stop func() []string) {
 	}
 }
 
-// secretUntold is the secret part of the join token, which no process had and
-// which an apply did not print.
+// mustNotExposeToken checks that no process and no output of the apply had the secret part of the join token, and returns that part.
 func secretUntold(l *lab, processes []string, a applied) string {
 	l.t.Helper()
 	text, err := written(filepath.Join(l.guestFiles("k3s-1"), "var/lib/rancher/k3s/server/token"))

@@ -30,7 +30,7 @@ var selftestRows = []string{
 
 var selftestRow = regexp.MustCompile(`^(\S.*?) +(passed|failed|skipped) `)
 
-// selftest runs hlctl selftest, which stands still after each row while ended is called. If that returns false, hlctl is killed.
+// selftest runs hlctl selftest, which is frozen after each row while ended is called. If that returns false, hlctl is killed.
 func (l *lab) selftest(ended func(row, state string) bool, args ...string) (exit int, output string) {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*hangLimit)

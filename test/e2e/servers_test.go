@@ -116,7 +116,7 @@ func (l *lab) awaitFinding(kind, name string) {
 	})
 }
 
-// uidOf is the uid of a Node, asked through a server.
+// uidOf returns the uid of a Node, asked through a server.
 func (l *lab) uidOf(server, node string) string {
 	l.t.Helper()
 	n := decode[struct {

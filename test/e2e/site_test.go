@@ -42,7 +42,7 @@ func newSite(t *testing.T, hosts int, more ...string) *site {
 	return newSiteOf(t, debianBase(t), hosts, more...)
 }
 
-// newSiteOf is newSite with machines that start from the folder base.
+// newSiteOf is like newSite with machines that start from the folder base.
 func newSiteOf(t *testing.T, base string, hosts int, more ...string) *site {
 	t.Helper()
 	for _, p := range []string{"systemd-nspawn", "nsenter", "ip", "ssh", "ssh-keygen"} {
@@ -121,7 +121,7 @@ func (s *site) open(base string) {
 	s.enter = []string{"nsenter", "--target", strconv.Itoa(cmd.Process.Pid)}
 }
 
-// inside is a command in the site's namespaces, where its folder is /run/site.
+// inside returns a command in the site's namespaces, where its folder is /run/site.
 func (s *site) inside(args ...string) *exec.Cmd {
 	argv := append(append([]string{}, s.enter...), append([]string{"--mount", "--net", "--pid", "--"}, args...)...)
 	return inOwnSession(exec.CommandContext(s.t.Context(), argv[0], argv[1:]...))
@@ -135,7 +135,7 @@ func (s *site) must(program string, args ...string) string {
 	return r.stdout
 }
 
-// mustHlctl is hlctl, which must succeed.
+// mustHlctl is like hlctl, which must succeed.
 func (s *site) mustHlctl(args ...string) string {
 	s.t.Helper()
 	r := s.hlctl(args...)
@@ -145,7 +145,7 @@ func (s *site) mustHlctl(args ...string) string {
 
 func (s *site) path(elem ...string) string { return filepath.Join(append([]string{s.top}, elem...)...) }
 
-// key is the SSH key of whoever administers the site.
+// key returns the SSH key of whoever administers the site.
 func (s *site) key() string { return s.path("home", ".ssh", "id_ed25519") }
 
 // logMachineStates shows how the machines were, after a failure.
@@ -156,7 +156,7 @@ func (s *site) logMachineStates() {
 	}
 }
 
-// controlGroups are the control groups that the machines of a site are in.
+// controlGroups returns the control groups that the machines of a site are in.
 func controlGroups(top string) []string {
 	var list []string
 	for _, tree := range []string{"", "systemd", "unified"} {

@@ -42,7 +42,7 @@ type socket struct {
 	address string
 }
 
-// listeningSockets are all sockets that a process listens at: what /proc says of the network
+// listeningSockets returns all sockets that a process listens at: what /proc says of the network
 // with the inodes that the process has open. UDP that is bound listens.
 func listeningSockets(t *testing.T, pid int) []socket {
 	t.Helper()
@@ -112,8 +112,8 @@ func procAddress(t *testing.T, s string) string {
 	return netip.AddrPortFrom(ip, uint16(n)).String()
 }
 
-// What a stranger says: of the web, of gRPC without TLS, and memberlist's messages for
-// those who need no key: a ping, a push of states, a join in error.
+// plaintextRequests are what an unauthenticated client sends: HTTP, gRPC without TLS, and memberlist's unencrypted messages
+// (a ping, a state push, and a mistaken join).
 var speeches = [][]byte{
 	[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
 	[]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00"),
@@ -123,11 +123,10 @@ var speeches = [][]byte{
 	{},
 }
 
-// patience is how long a stranger waits for an answer.
+// responseTimeout is how long such a client waits for an answer.
 const patience = 500 * time.Millisecond
 
-// plaintextResponse says what a stranger who speaks no TLS gets out of a socket; empty for
-// nothing.
+// plaintextResponse returns what a client without TLS receives from a socket, or "".
 func plaintextResponse(s socket) string {
 	for _, speech := range speeches {
 		conn, err := net.DialTimeout(s.net, s.address, patience)
@@ -138,7 +137,7 @@ func plaintextResponse(s socket) string {
 		_, _ = conn.Write(speech)
 		got, _ := io.ReadAll(io.LimitReader(conn, 1<<16))
 		_ = conn.Close()
-		// A TLS server says in an alert why it goes.
+		// A TLS server sends an alert before it closes the connection.
 		const alert = 21
 		if len(got) > 0 && !(len(got) == 7 && got[0] == alert) {
 			return fmt.Sprintf("%q is answered with %q", speech, got)
@@ -147,7 +146,7 @@ func plaintextResponse(s socket) string {
 	return ""
 }
 
-// unauthenticatedResponse says what a stranger gets out of a socket; empty for nothing.
+// unauthenticatedResponse returns what a client without credentials receives from a socket, or "".
 func unauthenticatedResponse(s socket) string {
 	if got := plaintextResponse(s); got != "" || s.net == "udp" {
 		return got
@@ -201,7 +200,7 @@ var sockets = map[string][]string{
 
 // nothingAnswers finds what the daemons and the driver's plugins listen at, and tries it
 // without a certificate and without the gossip's key, over the network and as another
-// user of the machine. It gives how many programs of each kind were tried.
+// user of the machine. It returns how many programs of each kind were tried.
 func (l *lab) nothingAnswers() (tried map[string]int) {
 	t := l.t
 	t.Helper()
@@ -282,8 +281,8 @@ func (l *lab) nothingAnswers() (tried map[string]int) {
 	return tried
 }
 
-// enrolsOnly says what a stranger gets out of the port for enrolment beside a refusal to
-// enrol; empty for nothing. No speech without TLS is answered there either.
+// enrolPortResponse returns what an unauthenticated client receives from the enrolment port other than a refusal, or "".
+// That port must not answer plaintext requests either.
 func enrolsOnly(s socket) string {
 	if got := plaintextResponse(s); got != "" {
 		return got

@@ -16,7 +16,7 @@ import (
 // doc is a part of a Spec.
 type doc = map[string]any
 
-// writeEditedSpec writes a copy of a Spec with changes and gives its path.
+// writeEditedSpec writes a copy of a Spec with changes and returns its path.
 func (l *lab) writeEditedSpec(spec string, change func(doc)) string {
 	l.t.Helper()
 	data, err := os.ReadFile(spec)
@@ -36,7 +36,7 @@ func (l *lab) writeEditedSpec(spec string, change func(doc)) string {
 	return path
 }
 
-// at is a part of a Spec by its keys.
+// at returns a part of a Spec by its keys.
 func at(d doc, keys ...string) doc {
 	for _, k := range keys {
 		d = d[k].(doc)
@@ -56,7 +56,7 @@ func merge(into, change doc) {
 	}
 }
 
-// oneServer makes all guests but the first agents, which join faster.
+// oneServer makes all guests except the first workers, which join faster.
 func oneServer(d doc) {
 	for name := range at(d, "guests") {
 		if name != "k3s-1" {
@@ -68,7 +68,7 @@ func oneServer(d doc) {
 // specsWritten gives each edited Spec a file of its own.
 var specsWritten atomic.Int64
 
-// withShortTimeouts is a Spec in which evidence ripens soon, with further changes.
+// withShortTimeouts returns a copy of the Spec with short timeouts and further changes.
 func (l *lab) withShortTimeouts(spec string, changes ...func(doc)) string {
 	l.t.Helper()
 	return l.writeEditedSpec(spec, func(d doc) {
@@ -112,7 +112,7 @@ func (l *lab) changeSpec(changes ...func(doc)) {
 	}
 }
 
-// applyChanges is changeSpec and an apply, which must succeed.
+// applyChanges runs changeSpec and an apply, which must succeed.
 func (l *lab) applyChanges(changes ...func(doc)) applied {
 	l.t.Helper()
 	l.changeSpec(changes...)

@@ -39,7 +39,7 @@ func (w fixDoc) command() string {
 	return strings.Join(w.Args, " ")
 }
 
-// runsPlan reports whether a way begins with a command that asks before it changes something.
+// runsPlan reports whether a fix begins with a command that asks before it changes something.
 func (w fixDoc) runsPlan() bool {
 	return slices.ContainsFunc([]remediation.Command{
 		remediation.Apply, remediation.Start, remediation.Stop, remediation.Restart, remediation.Recreate, remediation.Adopt, remediation.Undo,
@@ -47,7 +47,7 @@ func (w fixDoc) runsPlan() bool {
 	}, func(c remediation.Command) bool { return strings.HasPrefix(w.command(), string(c)) }) || w.command() == string(remediation.Snapshot)
 }
 
-// isMutating reports whether a way begins with a command that changes something.
+// isMutating reports whether a fix begins with a command that changes something.
 func (w fixDoc) isMutating() bool {
 	return w.runsPlan() || strings.HasPrefix(w.command(), string(remediation.Exec)) || strings.HasPrefix(w.command(), string(remediation.Resume))
 }
@@ -102,7 +102,7 @@ type faultCase struct {
 	mend []string
 }
 
-// repairable faults end with the commands that status prints.
+// repairableFaults are fixed by the commands that status prints.
 var repairable = []faultCase{
 	{faults: []string{"guest-stop k3s-2"}, problem: "guest-stopped:k3s-2"},
 	{faults: []string{"guest-crash k3s-3"}, problem: "guest-stopped:k3s-3"},
@@ -115,7 +115,7 @@ var repairable = []faultCase{
 	{faults: []string{"kvm-hang k3s-3"}, problem: "guest-hangs:k3s-3"},
 }
 
-// outside faults have a cause that only a person can end. What is left after that ends with the commands of status.
+// externalFaults have a cause that only a person can remove. The commands that status prints fix the rest.
 var outside = []faultCase{
 	{[]string{"agent-kill pve3"}, "agent-gone:pve3", []string{"agent-start pve3"}},
 	{[]string{"pve-cluster-down pve3"}, "pve-cluster-down:pve3", []string{"pve-cluster-down pve3 off"}},

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// stopAgent ends an agent as systemctl stop does, and gives its process.
+// stopAgent ends an agent as systemctl stop does, and returns its process.
 func (l *lab) stopAgent(host string) (pid int) {
 	l.t.Helper()
 	pid, ok := l.agentPID(host)
@@ -36,8 +36,7 @@ func (l *lab) awaitEnd(pid int) {
 	})
 }
 
-// As systemd runs it: it hears that the agent is ready, lives and ends, in that order,
-// and by its exit code that it was stopped.
+// The agent notifies systemd that it is ready, alive and stopping, in that order. Its exit code shows that it was stopped.
 func agentNotifiesSystemd(l *lab) {
 	t := l.t
 	l.awaitEnd(l.stopAgent("pve1"))
@@ -89,7 +88,7 @@ func agentNotifiesSystemd(l *lab) {
 		}
 	}
 
-	// What it was started with is gone: systemd is not to try again and again.
+	// Without the agent's certificate, systemd must not keep restarting it.
 	if err := os.Remove(l.path("pki", "pve1.pem")); err != nil {
 		t.Fatal(err)
 	}

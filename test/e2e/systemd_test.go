@@ -44,12 +44,12 @@ func TestSystemdRunsBothUnits(t *testing.T) {
 		{"a package's life", (*machine).packageLife},
 	} {
 		if !t.Run(part.name, func(t *testing.T) { part.test(m.in(t)) }) {
-			t.FailNow() // each needs what those before have left
+			t.FailNow() // each part depends on the earlier ones
 		}
 	}
 }
 
-// in is the machine for a test within its test.
+// in returns the machine for a subtest.
 func (m *machine) in(t *testing.T) *machine {
 	s := *m.s
 	s.lab = s.lab.in(t)
@@ -84,7 +84,7 @@ func (m *machine) awaitOnline() {
 	m.s.awaitOnline(m.name)
 }
 
-// unitProperties is a unit's properties.
+// unitProperties returns a unit's properties.
 func (m *machine) unitProperties(name string) map[string]string {
 	m.s.t.Helper()
 	have := map[string]string{}
@@ -147,13 +147,13 @@ func (m *machine) controllerIsConfined() {
 			m.s.t.Errorf("the controller's process has no %s:\n%s", want, have)
 		}
 	}
-	// The folder that root brought is its own now, and nobody else's.
+	// The controller's user now owns the folder that root installed, and no other user has access.
 	if out := m.mustRunAsRoot("stat -Lc '%a %u' /var/lib/hl-controller/fleet.key /var/lib/hl-controller/"); !regexp.MustCompile(`^600 6\d{4}\n700 6\d{4}$`).MatchString(out) {
 		m.s.t.Errorf("its folder: %s", out)
 	}
 }
 
-// issuesAdmin is the way back of an admin who lost everything.
+// issuesAdmin checks how an admin who has lost all credentials regains access.
 func (m *machine) issuesAdmin() {
 	m.mustRunAsRoot("hl-controller issue-admin --out /root/admin && systemctl restart hl-controller")
 	if out := m.mustRunAsRoot("find /var/lib/hl-controller/ ! -uid $(stat -Lc %u /var/lib/hl-controller/)"); out != "" {
@@ -162,7 +162,7 @@ func (m *machine) issuesAdmin() {
 	m.awaitOnline()
 }
 
-// processes are those in a control group of the machine, with their arguments, as they
+// processes returns those in a control group of the machine, with their arguments, as they
 // are numbered outside of it.
 func (m *machine) processes(group string) map[int][]string {
 	m.s.t.Helper()
@@ -180,12 +180,11 @@ func (m *machine) processes(group string) map[int][]string {
 	return list
 }
 
-// restartWaitsForQM is the main job on one host, with systemctl restart while qm hangs.
+// restartWaitsForQM tests the main job on one host, with systemctl restart while qm hangs.
 func (m *machine) restartWaitsForQM() {
 	t := m.s.t
 	s := m.s
-	// The simulated kvm changes some of what it inherits, as any Go program does, so it is
-	// noted before it is one.
+	// Like any Go program, the simulated kvm changes some inherited attributes, so record them before it starts.
 	m.mustRunAsRoot("cat >/root/attributes", attributes)
 	m.mustRunAsRoot("rm /usr/bin/kvm && cat >/usr/bin/kvm && chmod 755 /usr/bin/kvm",
 		"#!/bin/bash\n(. /root/attributes) >/root/kvm.attributes\nexec -a /usr/bin/kvm /opt/lab/hl-lab \"$@\"\n")
@@ -257,7 +256,7 @@ func TestSystemdStopLeavesAHungQMToTheNextAgent(t *testing.T) {
 	}
 }
 
-// countCalls is how often a command of qm was called.
+// countCalls returns how often a command of qm was called.
 func (s *site) countCalls(verb string) int {
 	n := 0
 	for _, c := range s.calls() {
@@ -268,7 +267,7 @@ func (s *site) countCalls(verb string) int {
 	return n
 }
 
-// pidInMachine is a process's number in the machine.
+// pidInMachine returns a process's number in the machine.
 func pidInMachine(t *testing.T, pid int) int {
 	t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
@@ -283,7 +282,7 @@ func pidInMachine(t *testing.T, pid int) int {
 	return n
 }
 
-// kvmPID is the guest's process, as the machine numbers it.
+// kvmPID returns the guest's process, as the machine numbers it.
 func (m *machine) kvmPID(vmid int) int {
 	m.s.t.Helper()
 	for pid, argv := range m.processes(fmt.Sprintf("qemu.slice/%d.scope", vmid)) {
@@ -305,7 +304,7 @@ echo "priority $(cut -d' ' -f18,19,40,41 stat)"
 cat limits
 `
 
-// differingLines are the lines in which two texts of as many lines differ.
+// differingLines returns the lines in which two texts of as many lines differ.
 func differingLines(have, want string) []string {
 	var list []string
 	theirs := strings.Split(want, "\n")
@@ -328,7 +327,7 @@ func (m *machine) childrenAreLikeRoots() {
 	if regexp.MustCompile(`NOTIFY_SOCKET|WATCHDOG|CREDENTIALS|STATE_DIRECTORY`).MatchString(environ) {
 		m.s.t.Errorf("kvm has of the unit's environment:\n%s", environ)
 	}
-	// What the comparison sees: a unit that gives something of each kind.
+	// Check that the comparison detects a unit that sets an attribute of each kind.
 	given := m.mustRunAsRoot("systemd-run --quiet -p Type=oneshot -p StandardOutput=file:/root/given -p OOMScoreAdjust=500 -p NoNewPrivileges=yes -p PrivateTmp=yes -p SystemCallFilter=~reboot -p LimitCORE=1 -p UMask=0077 -p CapabilityBoundingSet=~CAP_SYS_BOOT -p Nice=-5 bash /root/attributes && cat /root/given")
 	seen := strings.Join(differingLines(given, login), "\n")
 	for _, word := range []string{"mnt:", "oom_score_adj", "NoNewPrivs", "Seccomp_filters", "Max core", "Umask", "CapBnd", "priority"} {
@@ -403,7 +402,7 @@ func (m *machine) staysDownWithoutCertificate() {
 	m.awaitOnline()
 }
 
-// packageLife is an upgrade, the removal and the purge while all of it runs.
+// packageLife tests an upgrade, the removal and the purge while all of it runs.
 func (m *machine) packageLife() {
 	t := m.s.t
 	s := m.s
@@ -460,7 +459,7 @@ func (m *machine) packageLife() {
 		t.Errorf("the guest's process was %d and is %d", kvm, now)
 	}
 
-	// Another life, begun with a controller that nobody has set up.
+	// A second installation, with a controller that was not set up.
 	m.mustRunAsRoot("dpkg -i /root/1.1.deb")
 	m.doesNotStart("hl-controller")
 	m.mustRunAsRoot("dpkg -P homelab")

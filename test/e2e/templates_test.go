@@ -28,7 +28,7 @@ func disksOnLocal(d doc) {
 	}
 }
 
-// vmCalls are the changing calls of qm about a VM that were not made by hand: verbs.
+// vmCalls returns the changing calls of qm about a VM that were not made by hand: verbs.
 func (l *lab) vmCalls(host string) (verbs []string) {
 	l.t.Helper()
 	for _, c := range l.calls() {
@@ -39,7 +39,7 @@ func (l *lab) vmCalls(host string) (verbs []string) {
 	return verbs
 }
 
-// templates are the templates on all hosts.
+// templates returns the templates on all hosts.
 func (l *lab) templates() (list []conf) {
 	l.t.Helper()
 	for _, c := range l.confs() {
@@ -77,7 +77,7 @@ func (l *lab) mustLeaveNothing() {
 	l.mustHaveNoParts()
 }
 
-// createManualVM makes a VM by hand with something on its disk, and gives its keepsake.
+// createManualVM creates a VM by hand with data on its disk, and returns its vmSnapshot.
 func (l *lab) createManualVM(host, vmid string) vmSnapshot {
 	l.t.Helper()
 	l.qm(host, "create", vmid, "--name", "photos", "--memory", "512", "--scsi0", "local:1")
@@ -163,7 +163,7 @@ func guestsAreLinkedClones(l *lab) {
 	l.mustChangeNothing(spec)
 	l.mustLeaveNothing()
 
-	// Nobody needs the image any more. On pve1 somebody else's VM stands on the template.
+	// No guest needs the image any more. On pve1, an unmanaged VM is a linked clone of the template.
 	gone := l.specWithImages(doc{"lab": doc{"url": "file:" + l.path("files/lab.img")}}, doc{"rest": standby("pve3", "lab")}, disksOnLocal, noDisks)
 	for name := range guests {
 		l.mustDo(0, "guests", "delete", name, "--destroy", name)
@@ -209,8 +209,7 @@ func guestsAreLinkedClones(l *lab) {
 	l.mustLeaveNothing()
 }
 
-// cutOff is a moment in which something is killed: a point at which qm is, or the
-// first event that is it, at which the agent or its driver is.
+// cloneKill says when a program is killed: qm at one of its points, or the agent or its driver at the first matching event.
 type cutOff struct {
 	point              string // of qm
 	victim, kind, text string

@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// rotateCA is hlctl trust rotate-ca with the lab's files.
+// rotateCA runs hlctl trust rotate-ca with the lab's files.
 func (l *lab) rotateCA(args ...string) result {
 	l.t.Helper()
 	return l.hlctl(append([]string{
@@ -26,7 +26,7 @@ func (l *lab) rotateCA(args ...string) result {
 	}, args...)...)
 }
 
-// rootsOf are the roots in a file.
+// rootsOf returns the roots in a file.
 func (l *lab) rootsOf(elem ...string) []*x509.Certificate {
 	l.t.Helper()
 	data, err := os.ReadFile(l.path(elem...))
@@ -67,7 +67,7 @@ func (l *lab) issueShortCertificate(role, name string, life time.Duration) {
 
 func (l *lab) certificateExpiry(name string) time.Time { return l.certificateOf(name).NotAfter }
 
-// expireCertificate makes a certificate from short end now. Its serial and its key stay the same.
+// expireCertificate makes a certificate from issueShortCertificate expire now. Its serial and its key stay the same.
 func (l *lab) expireCertificate(name string) {
 	l.t.Helper()
 	ca, err := tls.LoadX509KeyPair(l.path("pki/controller-1/issuing-ca.pem"), l.path("pki/controller-1/issuing-ca.key"))
@@ -81,8 +81,8 @@ func (l *lab) expireCertificate(name string) {
 	mustWrite(l.t, l.path("pki", name+".pem"), string(pem.EncodeToMemory(block))+string(chain))
 }
 
-// knowsEnrolment waits until hosts know where certificates are renewed: a lab makes its
-// own, and nobody has told them when it is ready.
+// awaitEnrolmentAddress waits until hosts know where to renew their certificates. A lab issues the first certificates itself,
+// so its hosts do not know that yet when the lab is ready.
 func (l *lab) knowsEnrolment(hosts ...string) {
 	l.t.Helper()
 	for _, host := range hosts {
@@ -147,7 +147,7 @@ func TestTrustRotationKeepsHostsAndGuests(t *testing.T) {
 	}
 	l.awaitOnline(pveNames(2)...)
 
-	// Whoever has the old root's key is nobody.
+	// The old root's key no longer grants access.
 	stolen, err := pki.LoadCA(doc.Kept[1], doc.Kept[0], nil)
 	if err != nil {
 		t.Fatal(err)

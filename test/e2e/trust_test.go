@@ -48,7 +48,7 @@ func (l *lab) awaitCertificate(host string) {
 	})
 }
 
-// hostState is what hlctl hosts says of a host.
+// hostState returns what hlctl hosts says of a host.
 func (l *lab) hostState(host string) (string, result) {
 	r := l.hlctl("hosts", "-o", "json")
 	var hosts []struct{ Name, State string }
@@ -124,7 +124,7 @@ func revokedHostStaysOut(l *lab) {
 		return state != "online", r.String()
 	})
 
-	// A restart of any of them lets it in as little as waiting does.
+	// Neither a restart nor waiting lets the revoked host back in.
 	l.fault("controller-kill", "controller-1")
 	l.fault("controller-start", "controller-1")
 	l.fault("agent-kill", "pve2")

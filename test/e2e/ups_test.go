@@ -221,7 +221,7 @@ func (c *container) try(script string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// must is try for a script that must succeed.
+// must is like try for a script that must succeed.
 func (c *container) must(script string) string {
 	c.s.t.Helper()
 	out, err := c.try(script)

@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// portrait is who a guest is, by its configuration as it lies on its host.
+// vmIdentity identifies a guest's VM, as read from its configuration on the host.
 type portrait struct {
 	host, vmid, uuid string
 	macs             []string
@@ -53,8 +53,8 @@ func (l *lab) portrait(guest string) portrait {
 	return p
 }
 
-// mustBeMadeAnew wants the guest to be the same machine as before, by another
-// making, or by several of them where a kill may have cost one.
+// mustBeRecreated checks that the guest has its old identity in the next generation. With several, it may be a later
+// generation, because a kill can cost one.
 func (p portrait) mustBeMadeAnew(l *lab, guest string, several bool) {
 	l.t.Helper()
 	now := l.portrait(guest)
@@ -75,7 +75,7 @@ func (p portrait) mustBeMadeAnew(l *lab, guest string, several bool) {
 	}
 }
 
-// volumeFile is where a volume lies.
+// volumeFile returns where a volume is.
 func (l *lab) volumeFile(host, volid string) string {
 	storage, volume, _ := strings.Cut(volid, ":")
 	return map[string]string{
@@ -87,7 +87,7 @@ func (l *lab) volumeFile(host, volid string) string {
 
 var dataLine = regexp.MustCompile(`(?m)^scsi1: ([^,\n]+)`)
 
-// dataFile is the file of a guest's data disk.
+// dataFile returns the file of a guest's data disk.
 func (l *lab) dataFile(guest string) string {
 	l.t.Helper()
 	c := l.confOf(guest)
@@ -101,18 +101,18 @@ func (l *lab) dataFile(guest string) string {
 // Where on a data disk something is written: at its begin and far behind.
 var dataPlaces = []int64{0, 700 << 20}
 
-// dataText is what is written on a guest's data disk, more than a block.
+// dataText returns what is written on a guest's data disk, more than a block.
 func dataText(guest string, place int64) []byte {
 	return []byte(strings.Repeat(fmt.Sprintf("what %s must not lose at %d\n", guest, place), 500))
 }
 
-// writeData puts something onto a guest's data disk, past the guest.
+// writeData writes directly into the file of a guest's data disk.
 func (l *lab) writeData(guest string) {
 	l.t.Helper()
 	l.writeDataOf(guest, guest)
 }
 
-// writeDataOf is writeData for a guest that once had the name writer.
+// writeDataOf is like writeData for a guest that once had the name writer.
 func (l *lab) writeDataOf(writer, guest string) {
 	l.t.Helper()
 	f, err := os.OpenFile(l.dataFile(guest), os.O_WRONLY, 0)
@@ -136,7 +136,7 @@ func (l *lab) mustHaveData(guests ...string) {
 	}
 }
 
-// mustHaveDataOf is mustHaveData for a guest that had the name writer when the data was written.
+// mustHaveDataOf is like mustHaveData for a guest that had the name writer when the data was written.
 func (l *lab) mustHaveDataOf(writer, guest string) {
 	l.t.Helper()
 	file := l.dataFile(guest)
@@ -176,7 +176,7 @@ func (l *lab) mustHaveNoPlaceholder() {
 	}
 }
 
-// guestFingerprints is everything of the guests' VMs that must stay byte for byte: their
+// guestFingerprints returns everything of the guests' VMs that must stay byte for byte: their
 // configurations, and what was written on their data disks.
 func (l *lab) guestFingerprints(guests ...string) map[string]string {
 	l.t.Helper()
@@ -201,7 +201,7 @@ func (l *lab) guestFingerprints(guests ...string) map[string]string {
 	return all
 }
 
-// mustBeStill wants nothing of what still gave to be another.
+// mustHaveFingerprints checks that the result of guestFingerprints has not changed.
 func (l *lab) mustBeStill(before map[string]string, guests ...string) {
 	l.t.Helper()
 	now := l.guestFingerprints(guests...)
@@ -215,7 +215,7 @@ func (l *lab) mustBeStill(before map[string]string, guests ...string) {
 	}
 }
 
-// guestsExcept are the lab's guests but one.
+// guestsExcept returns the lab's guests but one.
 func (l *lab) guestsExcept(guest string) []string {
 	l.t.Helper()
 	var list []string
@@ -227,14 +227,13 @@ func (l *lab) guestsExcept(guest string) []string {
 	return list
 }
 
-// etcdFiles is the folder of the certificates of a server guest's etcd.
+// etcdFiles returns the folder of the certificates of a server guest's etcd.
 func (l *lab) etcdFiles(guest string) string {
 	l.t.Helper()
 	return filepath.Join(l.guestFiles(guest), "var/lib/rancher/k3s/server/tls/etcd")
 }
 
-// vmSnapshot is what lies of some VMs on all hosts: their configurations and what is
-// written of their volumes, by what it is.
+// vmSnapshot has the configurations and the volume data of some VMs on all hosts.
 type vmSnapshot map[string]string
 
 // snapshotVMs looks at the VMs with the given VMIDs.
@@ -261,7 +260,7 @@ func (l *lab) snapshotVMs(vmids ...string) vmSnapshot {
 					l.t.Fatal(err)
 				}
 				if info.IsDir() {
-					continue // a guest's files, which live
+					continue // a guest's files, which keep changing
 				}
 				data, err := written(file)
 				if err != nil {
@@ -278,8 +277,7 @@ func (l *lab) snapshotVMs(vmids ...string) vmSnapshot {
 	return k
 }
 
-// mustBeAsBefore wants all that was kept to be there as it was, byte for byte, and
-// nothing more.
+// mustBeAsBefore checks that the VMs match their vmSnapshot byte for byte, with nothing added.
 func (l *lab) mustBeAsBefore(before vmSnapshot, after string, vmids ...string) {
 	l.t.Helper()
 	now := l.snapshotVMs(vmids...)
@@ -318,7 +316,7 @@ func (l *lab) mustHave(guest string, lines ...string) {
 	}
 }
 
-// generationOf is the generation in the mark of a guest's VM.
+// generationOf returns the generation in the mark of a guest's VM.
 func (l *lab) generationOf(guest string) string {
 	l.t.Helper()
 	_, rest, _ := strings.Cut(l.confOf(guest).text, "%3A"+guest+"%3A")

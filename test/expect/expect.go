@@ -74,7 +74,7 @@ func Error(t testing.TB, err, kind error, parts ...string) {
 	}
 }
 
-// ErrorOf is Error for one call of several. It names the call, and lets the test continue.
+// ErrorOf is like Error for one call of several. It names the call, and lets the test continue.
 func ErrorOf(t testing.TB, call string, err, kind error, parts ...string) {
 	t.Helper()
 	if !errors.Is(err, kind) {
@@ -84,7 +84,7 @@ func ErrorOf(t testing.TB, call string, err, kind error, parts ...string) {
 	}
 }
 
-// ErrorText is ErrorOf for an error of any kind.
+// ErrorText is like ErrorOf for an error of any kind.
 func ErrorText(t testing.TB, call string, err error, parts ...string) {
 	t.Helper()
 	if err == nil {

@@ -18,7 +18,7 @@ func (c *cluster) takeSnapshot() (restore string) {
 	return "k3s restore " + name + " --yes --confirm homelab"
 }
 
-// mustBeAtRest checks that all Nodes take pods, and that nothing is left to do.
+// mustBeAtRest checks that all Nodes are schedulable, and that nothing is left to do.
 func (c *cluster) mustBeAtRest() {
 	c.t.Helper()
 	c.kubectl("wait --for=condition=Ready --timeout=1m nodes " + strings.Join(guests, " "))

@@ -36,7 +36,7 @@ func (s System) failingRepositories(m Mirror) (all [][2]string) {
 	return all
 }
 
-// Update is apt-get update. As in life, a repository that cannot be reached fails it only with --error-on=any.
+// Update implements apt-get update. As on a real system, a repository that cannot be reached fails it only with --error-on=any.
 func (s System) Update(_ context.Context, c *shell.Call) int {
 	m, err := ReadMirror(s.LabDir, s.Name)
 	if err != nil {
@@ -63,7 +63,7 @@ func (s System) Update(_ context.Context, c *shell.Call) int {
 	return code
 }
 
-// DistUpgrade is apt-get dist-upgrade.
+// DistUpgrade implements apt-get dist-upgrade.
 func (s System) DistUpgrade(ctx context.Context, c *shell.Call) int {
 	m, err := ReadMirror(s.LabDir, s.Name)
 	if err != nil {
@@ -109,7 +109,7 @@ func (s System) DistUpgrade(ctx context.Context, c *shell.Call) int {
 	})
 }
 
-// String is the change's line in a simulation.
+// String returns the change's line in a simulation.
 func (ch change) String() string {
 	switch {
 	case ch.to == "":
@@ -179,7 +179,7 @@ func (s System) install(ctx context.Context, c *shell.Call, m Mirror, st status,
 	return 0
 }
 
-// Policy is apt-cache policy. It knows only the package that marks the release.
+// Policy implements apt-cache policy. It knows only the package that marks the release.
 func (s System) Policy(_ context.Context, c *shell.Call) int {
 	m, err := ReadMirror(s.LabDir, s.Name)
 	switch {

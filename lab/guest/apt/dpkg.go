@@ -82,7 +82,7 @@ func (s System) writeStatus(st status) error {
 	return errors.Join(s.FS.Put(statusFile+"-new", text, 0o644), s.FS.Rename(statusFile+"-new", statusFile))
 }
 
-// Configure is dpkg --configure -a.
+// Configure implements dpkg --configure -a.
 func (s System) Configure(_ context.Context, c *shell.Call) int {
 	m, err := ReadMirror(s.LabDir, s.Name)
 	st, statusErr := s.readStatus()
@@ -132,7 +132,7 @@ func (s System) askForReboot(name string) error {
 		s.FS.Put("/run/reboot-required.pkgs", askers, 0o644))
 }
 
-// ListStates is dpkg-query -W -f '${db:Status-Abbrev} ${Package}\n'.
+// ListStates implements dpkg-query -W -f '${db:Status-Abbrev} ${Package}\n'.
 func (s System) ListStates(_ context.Context, c *shell.Call) int {
 	st, err := s.readStatus()
 	if err != nil {

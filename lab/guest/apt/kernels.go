@@ -22,7 +22,7 @@ func isSimulation(c *shell.Call) bool {
 	return slices.Contains(c.Argv, "--simulate") || slices.Contains(c.Argv, "-s")
 }
 
-// Autoremove is apt-get autoremove, for kernels. It keeps the newest and, unless told otherwise, the one before.
+// Autoremove implements apt-get autoremove, for kernels. It keeps the newest and, unless told otherwise, the one before.
 func (s System) Autoremove(_ context.Context, c *shell.Call) int {
 	files, _ := s.FS.ReadDir("/boot") // without it, there is none
 	var numbers []int
@@ -45,7 +45,7 @@ func (s System) Autoremove(_ context.Context, c *shell.Call) int {
 	return s.removeKernels(c, names)
 }
 
-// Purge is apt-get purge, for kernels.
+// Purge implements apt-get purge, for kernels.
 func (s System) Purge(_ context.Context, c *shell.Call) int {
 	return s.removeKernels(c, c.Argv[slices.Index(c.Argv, "purge")+1:])
 }
@@ -81,7 +81,7 @@ func (s System) removeIfExists(file string) error {
 	return nil
 }
 
-// DKMS is dkms status, on a machine that runs a kernel.
+// DKMS implements dkms status, on a machine that runs a kernel.
 func (s System) DKMS(c *shell.Call, running string) int {
 	m, err := ReadMirror(s.LabDir, s.Name)
 	switch {

@@ -14,17 +14,16 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Config is a #cloud-config. Zero values are cloud-init's defaults but where a
-// pointer tells absent from false.
+// Config is a #cloud-config. Zero values are cloud-init's defaults, except where a pointer distinguishes absent from false.
 type Config struct {
 	Hostname         string
 	FQDN             string
 	PreserveHostname bool
-	DefaultUser      string // name of the distribution's user, "ubuntu" if not said
+	DefaultUser      string // name of the distribution's user, "ubuntu" by default
 	Users            []User
 	AuthorizedKeys   []string          // for the default user
 	HostKeys         map[string]string // ed25519_private, ed25519_public, ecdsa_...
-	DeleteHostKeys   bool              // ssh_deletekeys, true if not said
+	DeleteHostKeys   bool              // ssh_deletekeys, true by default
 	WriteFiles       []File
 	Packages         []string
 	PackageUpdate    bool
@@ -54,7 +53,7 @@ type File struct {
 	Path    string
 	Content []byte
 	Owner   string // "root:root"
-	Mode    uint32 // 0644 if not said
+	Mode    uint32 // 0644 by default
 	Append  bool
 }
 

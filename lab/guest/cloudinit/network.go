@@ -59,7 +59,7 @@ func ParseNetwork(text string) ([]Interface, error) {
 	return nil, fmt.Errorf("network-config: version %d is not simulated by hl-lab", doc.Version)
 }
 
-// UpdatesNetwork tells whether a configuration file has cloud-init set up the network at each boot.
+// UpdatesNetwork reports whether a configuration file has cloud-init set up the network at each boot.
 func UpdatesNetwork(text []byte) bool {
 	var c struct {
 		Updates struct {

@@ -17,8 +17,8 @@ import (
 // requestTimeout bounds what one request may wait for etcd.
 const requestTimeout = 15 * time.Second
 
-// listen opens the supervisor's and API's port. Until the server is ready it
-// answers 503. Stop closes it; failed tells that it ended by itself.
+// listen opens the port of the supervisor and the API, which answers 503 until the server is ready.
+// failed receives an error if the HTTP server stops by itself.
 func (s *server) listen(ctx context.Context) (srv *http.Server, failed <-chan error, err error) {
 	cert, err1 := s.v.ReadFile(tlsDir + "/serving-kube-apiserver.crt")
 	key, err2 := s.v.ReadFile(tlsDir + "/serving-kube-apiserver.key")
@@ -90,7 +90,7 @@ func (s *server) handler() http.Handler {
 	})
 }
 
-// requireToken lets in who knows the token: any node, or only servers.
+// requireToken admits only clients with the token: any node, or only servers.
 func (s *server) requireToken(role string, fn http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !s.ready.Load() {
@@ -116,7 +116,7 @@ type user struct {
 
 type userKey struct{}
 
-// requireClientCert lets in who has a certificate of the cluster's client CA.
+// requireClientCert admits only clients with a certificate of the cluster's client CA.
 func (s *server) requireClientCert(fn http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {

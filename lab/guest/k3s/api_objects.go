@@ -88,7 +88,7 @@ func (s *server) listNodes(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// selectedNodes are the Nodes with the request's labels; with a name, only that one.
+// selectedNodes returns the Nodes that match the request's labels, and the name only if that is set.
 func (s *server) selectedNodes(r *http.Request, only string) ([]node, int64, error) {
 	nodes, rev, err := s.allNodes(r.Context())
 	out := []node{}
@@ -190,7 +190,7 @@ func (s *server) createNode(w http.ResponseWriter, r *http.Request) {
 	replyJSON(w, n)
 }
 
-// patchNode is a JSON merge patch.
+// patchNode applies a JSON merge patch.
 func (s *server) patchNode(r *http.Request) (any, error) {
 	name := r.PathValue("name")
 	var patch map[string]any
@@ -249,7 +249,7 @@ func applyMergePatch(doc, patch map[string]any) {
 	}
 }
 
-// deleteNode marks a node; the controllers do the rest and take it away.
+// deleteNode marks a Node for deletion. The controllers then remove it.
 func (s *server) deleteNode(r *http.Request) (any, error) {
 	name := r.PathValue("name")
 	return s.store().changeNode(r.Context(), name, func(n *node) error {

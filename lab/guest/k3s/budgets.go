@@ -79,7 +79,7 @@ func (w *workloads) addBudget(b *budget, now time.Time) {
 	w.Budgets = append(w.Budgets, b)
 }
 
-// statefulSet is the owner of the budget's own pods.
+// statefulSet returns the owner of the budget's own pods.
 func (b *budget) statefulSet() *deployment {
 	set := &deployment{APIVersion: "apps/v1", Kind: "StatefulSet", Meta: b.Meta}
 	set.Meta.UID += "-set"

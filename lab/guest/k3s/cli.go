@@ -60,7 +60,7 @@ func runCommand(ctx context.Context, c *shell.Call, o *system.OS, running *sync.
 	return c.Refuse("command " + strings.Join(args, " "))
 }
 
-// runDaemon runs a server or an agent; its end is fatal, as systemd sees it.
+// runDaemon runs a k3s server or agent. If it stops by itself, systemd sees a failure.
 func runDaemon(ctx context.Context, c *shell.Call, o *system.OS, role string, args []string) int {
 	p, err := newProcess(c, o, role, args)
 	switch {
@@ -85,7 +85,7 @@ func runDaemon(ctx context.Context, c *shell.Call, o *system.OS, role string, ar
 	return 1
 }
 
-// localProcess makes the surroundings of a command that reads this server's files.
+// localProcess returns the process for a command that reads this server's files.
 func localProcess(c *shell.Call, o *system.OS) *process {
 	return &process{o: o, v: c.FS(), out: c.Stderr, version: c.Rest, name: strings.ToLower(o.Hostname()), addr: o.Address()}
 }

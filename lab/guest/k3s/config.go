@@ -66,7 +66,7 @@ func (c config) isEnabled(name string) bool {
 	return err == nil && b
 }
 
-// list gives a flag that may be repeated or hold several values.
+// list returns a flag that may be repeated or hold several values.
 func (c config) list(name string) []string {
 	var out []string
 	for _, v := range c[name] {
@@ -219,7 +219,7 @@ func readConfigFile(v *tree.View, role, name string, out config) error {
 	return nil
 }
 
-// token gives the cluster's token as configured, "" when none is.
+// token returns the cluster's token as configured, "" when none is.
 func (c config) token(v *tree.View) (string, error) { return c.secret(v, "token") }
 
 // secret returns the content of the file in FLAG-file, or else the value of the flag.

@@ -52,7 +52,7 @@ func (s *server) createConfigMap(w http.ResponseWriter, r *http.Request) {
 	replyJSON(w, sent)
 }
 
-// createConfigMap is "create configmap NAME".
+// createConfigMap implements "create configmap NAME".
 func (k *kube) createConfigMap(ctx context.Context, name string) error {
 	_, err := k.call(ctx, http.MethodPost, k.path("configmaps"), namespaceObject{APIVersion: "v1", Kind: "ConfigMap", Meta: meta{Name: name}})
 	if err == nil {

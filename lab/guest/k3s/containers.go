@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/lab/guest/shell"
 )
 
-// Each pod has one container, which is a file in tasksDir. Like a real one, it outlives k3s. endedLog says how each has ended,
-// unless the API ended it.
+// Each pod has one container, which is a file in tasksDir. Like a real container, it outlives k3s. endedLog records how each
+// container was stopped, unless the API stopped it.
 const (
 	tasksDir = "/run/k3s/containerd/io.containerd.runtime.v2.task/k8s.io"
 	endedLog = "/var/log/ended-containers"
@@ -67,7 +67,7 @@ func (s *server) podsOfNode(w http.ResponseWriter, r *http.Request) {
 	replyJSON(w, wanted)
 }
 
-// syncContainers starts and ends containers as the API says. After a failure, the next call tries again.
+// syncContainers starts and stops containers to match the API. After a failure, the next call tries again.
 func (k *kubelet) syncContainers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, failover)
 	defer cancel()

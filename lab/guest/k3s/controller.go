@@ -19,7 +19,7 @@ const controllerTick = 300 * time.Millisecond
 // runControllers runs k3s's managed-etcd-controller and node controller, on the server that
 // holds the lease kube-system/k3s: a deleted Node loses its etcd member (by name and
 // address), its password, then itself. When that server is stopped, the next one waits
-// until the lease is over: up to 46 s in life, the grace period of an unreachable node here.
+// until the lease is over: up to 46 s on a real system, the grace period of an unreachable node here.
 func (p *process) runControllers(ctx context.Context, c *clientv3.Client) {
 	s := &store{c: c}
 	for sleep.For(ctx, controllerTick) {

@@ -33,7 +33,7 @@ type object struct {
 	Spec any `yaml:"spec"`
 }
 
-// run checks the files periodically: every 15 s in life.
+// run checks the files periodically: every 15 s on a real system.
 func (d *deployer) run(ctx context.Context) {
 	for sleep.For(ctx, controllerTick) {
 		files, err := d.v.ReadDir(manifestsDir)
@@ -105,7 +105,7 @@ func (c config) checkAddressFamilies() error {
 	return nil
 }
 
-// kernelFlags are what the kubelet wants to find with protect-kernel-defaults.
+// checkKernelFlags checks the kernel settings that the kubelet requires with protect-kernel-defaults.
 func (p *process) kernelFlags() error {
 	if !p.cfg.isEnabled("protect-kernel-defaults") && !slices.Contains(p.cfg.list("kubelet-arg"), "protect-kernel-defaults=true") {
 		return nil

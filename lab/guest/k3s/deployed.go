@@ -50,7 +50,7 @@ func (s *server) hasCNI(ctx context.Context) bool {
 	})
 }
 
-// deployedKey is where an object is in etcd.
+// deployedKey returns where an object is in etcd.
 func deployedKey(resource, namespace, name string) string {
 	if resource == "namespaces" {
 		return spacesKey + name
@@ -219,10 +219,10 @@ func (s *server) labelDeployed(r *http.Request, resource string) (any, error) {
 	})
 }
 
-// errTold ends a command that has printed its errors itself.
+// errAlreadyPrinted is returned by a command that has printed its own errors.
 var errTold = errors.New("told already")
 
-// labelNamed is "label -f - LABEL", with JSON documents on its standard input. It goes on after an object that
+// labelNamed implements "label -f - LABEL", with JSON documents on its standard input. It goes on after an object that
 // is missing.
 func (k *kube) labelNamed(ctx context.Context, w []string) error {
 	if len(w) != 1 || k.file != "-" {

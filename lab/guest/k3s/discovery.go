@@ -31,10 +31,10 @@ func (s *server) registerDiscoveryRoutes(mux *http.ServeMux) {
 	answer("/api/v1", map[string]any{"kind": "APIResourceList", "groupVersion": "v1", "resources": resources})
 }
 
-// asTable says whether kubectl wants an answer as the table that it prints.
+// asTable reports whether kubectl wants an answer as the table that it prints.
 func asTable(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "as=Table") }
 
-// nodesAsTable is what kubectl get nodes prints. Without Nodes, it is that of any empty list.
+// nodesAsTable returns what kubectl get nodes prints. Without Nodes, it is that of any empty list.
 func nodesAsTable(nodes ...node) map[string]any {
 	rows := []any{}
 	for _, n := range nodes {
@@ -55,7 +55,7 @@ func tableOf(headers []string, rows []any) map[string]any {
 	return map[string]any{"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": map[string]any{}, "columnDefinitions": columns, "rows": rows}
 }
 
-// nodeState is a Node's status in a word.
+// nodeState returns a Node's status in a word.
 func nodeState(n node) string {
 	state := "NotReady"
 	if n.isReady() {
@@ -69,7 +69,7 @@ func nodeState(n node) string {
 
 var podColumns = []string{"NAME", "READY", "STATUS", "AGE", "NODE"}
 
-// podCells is a pod's row under podColumns.
+// podCells returns a pod's row under podColumns.
 func podCells(p *pod) []string {
 	ready := "0/1"
 	if p.isReady() {

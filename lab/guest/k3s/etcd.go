@@ -35,7 +35,7 @@ const (
 // hundred keys.
 var smallLogs = sync.OnceFunc(func() { wal.SegmentSizeBytes = 1 << 20 })
 
-// hasMember tells whether this server is an etcd member already: then k3s ignores
+// hasMember reports whether this server is an etcd member already: then k3s ignores
 // cluster-init and server.
 func hasMember(v *tree.View) bool {
 	return exists(v, etcdDir+"/member/wal")
@@ -59,7 +59,7 @@ func (p *process) etcdCerts() error {
 	)
 }
 
-// etcdTLSConfig is that of a client of the cluster's etcd.
+// etcdTLSConfig returns the TLS configuration for a client of the cluster's etcd.
 func etcdTLSConfig(v *tree.View) (*tls.Config, error) {
 	ca, err := v.ReadFile(etcdTLS + "/server-ca.crt")
 	if err != nil {
@@ -126,7 +126,7 @@ func (p *process) startEtcd(ctx context.Context, name, initial string) (*etcdMem
 	if err != nil {
 		return nil, err
 	}
-	// The name file and the tombstone lie beside member/; the folder must be
+	// The name file and the tombstone are beside member/; the folder must be
 	// etcd's alone.
 	if err := os.Chmod(dir, 0o700); err != nil {
 		return nil, err
@@ -223,8 +223,7 @@ func urls(s string) []url.URL {
 	return []url.URL{*u}
 }
 
-// markRemoved notes that the cluster has put this member out: at the next start the
-// data is set aside and the server joins as a new member.
+// markRemoved records that this etcd member was removed. At the next start, the server moves its data aside and joins as a new member.
 func (p *process) markRemoved() {
 	if err := p.v.Put(tombstone, nil, 0o600); err != nil {
 		p.logf("error", "tombstone: %v", err)
@@ -244,7 +243,7 @@ func (p *process) setDataAside() error {
 
 var errDuplicate = errors.New("duplicate node name found, please use a unique name for this node")
 
-// joinAsLearner adds this server to the cluster as a learner and gives the member list
+// joinAsLearner adds this server to the cluster as a learner and returns the member list
 // to start with. It waits while another member is joining.
 func (p *process) joinAsLearner(ctx context.Context, endpoints []string, name string) (string, error) {
 	c, err := etcdClient(p.v, endpoints...)
@@ -327,8 +326,7 @@ type progress struct {
 	at      time.Time
 }
 
-// manageLearners promotes learners that have caught up, on the leader's tick,
-// and removes those that stand still for too long.
+// manageLearners runs on the leader. At each tick, it promotes learners that have caught up, and removes those that have stalled.
 func (p *process) manageLearners(ctx context.Context, e *embed.Etcd, c *clientv3.Client) {
 	seen := map[uint64]progress{}
 	tick := ms(p.o.Settings().LearnerTickMs)
@@ -388,7 +386,7 @@ func (p *process) promote(ctx context.Context, c *clientv3.Client, seen map[uint
 	return nil
 }
 
-// appliedIndex asks a learner how far it has come; 0 when it does not answer.
+// appliedIndex returns a learner's applied index, or 0 if the learner does not answer.
 func (p *process) appliedIndex(ctx context.Context, m *etcdserverpb.Member) uint64 {
 	if len(m.ClientURLs) == 0 {
 		return 0

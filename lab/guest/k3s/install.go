@@ -12,6 +12,6 @@ var InstallScript []byte
 // magic begins the stand-in for the k3s binary.
 const magic = "#!hl-lab-k3s "
 
-// StandInBinary is the file that stands for the k3s binary of that version
+// StandInBinary returns the file that stands for the k3s binary of that version
 // ("v1.35.0+k3s1").
 func StandInBinary(version string) []byte { return []byte(magic + version + "\n") }

@@ -43,7 +43,7 @@ type kube struct {
 	showManaged                 bool
 }
 
-// apiError is what the API answered; refused tells that nobody did.
+// apiError is an error response of the API. refused means that the connection failed.
 type apiError struct {
 	status
 	refused bool
@@ -59,7 +59,7 @@ func (e *apiError) Error() string {
 	return fmt.Sprintf("Error from server (%s): %s", e.Reason, e.Message)
 }
 
-// apiFailure is an answer of the API other than success.
+// apiFailure returns an answer of the API other than success.
 func apiFailure(code int, reason, message string) error {
 	return &apiError{status: status{Code: code, Reason: reason, Message: message}}
 }
@@ -244,7 +244,7 @@ func (k *kube) loadKubeconfig(file string) error {
 	return nil
 }
 
-// inlineOrFile is what a kubeconfig holds itself or names by file.
+// inlineOrFile returns what a kubeconfig holds itself or names by file.
 func (k *kube) inlineOrFile(data, file string) ([]byte, error) {
 	if data == "" && file != "" {
 		return k.c.FS().ReadFile(k.c.Abs(file))
@@ -362,7 +362,7 @@ var resourceNames = []string{
 	"customresourcedefinitions crd",
 }
 
-// parseResource gives a resource's canonical name, and the object's name of "node/x".
+// parseResource returns a resource's canonical name, and the object's name of "node/x".
 func parseResource(w []string) (string, []string) {
 	if len(w) == 0 {
 		return "", nil
@@ -381,7 +381,7 @@ func parseResource(w []string) (string, []string) {
 	return "", names
 }
 
-// groupPath is the path of a resource's API group.
+// groupPath returns the path of a resource's API group.
 func groupPath(res string) string {
 	switch res {
 	case "poddisruptionbudgets":
@@ -396,7 +396,7 @@ func groupPath(res string) string {
 	return "/api/v1"
 }
 
-// pathIn is where a resource's objects in a namespace are. The empty namespace stands for all.
+// pathIn returns where a resource's objects in a namespace are. The empty namespace stands for all.
 func pathIn(namespace, res string) string {
 	if namespace == "" || res == "nodes" || res == "persistentvolumes" || res == "namespaces" {
 		return groupPath(res) + "/" + res
@@ -404,7 +404,7 @@ func pathIn(namespace, res string) string {
 	return groupPath(res) + "/namespaces/" + namespace + "/" + res
 }
 
-// path is where a resource's objects are, given -n and -A.
+// path returns where a resource's objects are, given -n and -A.
 func (k *kube) path(res string) string {
 	if k.all {
 		return pathIn("", res)
@@ -473,7 +473,7 @@ func unknownKind(w []string) error {
 	return errUnsupported
 }
 
-// awaitReady is "kubectl wait --for=condition=Ready node/NAME".
+// awaitReady implements "kubectl wait --for=condition=Ready node/NAME".
 func (k *kube) awaitReady(ctx context.Context, w []string) error {
 	res, names := parseResource(w)
 	if res != "nodes" || len(names) != 1 || k.until != "condition=Ready" {

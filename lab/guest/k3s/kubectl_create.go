@@ -61,7 +61,7 @@ func (k *kube) createObject(ctx context.Context, doc map[string]any) error {
 	return nil
 }
 
-// createRaw is "create --raw PATH -f -".
+// createRaw implements "create --raw PATH -f -".
 func (k *kube) createRaw(ctx context.Context) error {
 	var body json.RawMessage
 	if err := json.NewDecoder(k.c.In(ctx)).Decode(&body); err != nil {

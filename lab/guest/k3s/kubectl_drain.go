@@ -24,7 +24,7 @@ type drainedPod struct {
 	evicted bool
 }
 
-// drain is what kubectl drain does after it has cordoned the Node. It lists the pods once, and does not wait for replacement pods.
+// drain does what kubectl drain does after it has cordoned the Node. It lists the pods once, and does not wait for replacement pods.
 // An error ends the attempts for that pod only.
 func (k *kube) drain(ctx context.Context, node string) error {
 	left, err := k.podsToDrain(ctx, node)

@@ -15,7 +15,7 @@ func (k *kube) node(ctx context.Context, name string) (node, error) {
 	return fetchObject[node](ctx, k, "/api/v1/nodes/"+name)
 }
 
-// mergePatch is "patch node|pod NAME --type=merge -p JSON".
+// mergePatch implements "patch node|pod NAME --type=merge -p JSON".
 func (k *kube) mergePatch(ctx context.Context, w []string) error {
 	res, names := parseResource(w)
 	supported := res == "nodes" || res == "pods"
@@ -77,7 +77,7 @@ func (k *kube) taint(ctx context.Context, w []string) error {
 	return nil
 }
 
-// cordon is cordon, uncordon and drain.
+// cordon implements cordon, uncordon and drain.
 func (k *kube) cordon(ctx context.Context, verb string, names []string) error {
 	if len(names) == 0 {
 		return errUnsupported
@@ -111,7 +111,7 @@ func (k *kube) cordon(ctx context.Context, verb string, names []string) error {
 	return nil
 }
 
-// withoutManagers is an object or a list as kubectl prints it unless --show-managed-fields is given.
+// withoutManagers returns an object or a list as kubectl prints it unless --show-managed-fields is given.
 func withoutManagers(b []byte) ([]byte, error) {
 	doc, err := decode[map[string]any](b)
 	if err != nil {

@@ -25,7 +25,7 @@ func (k *kube) pods(ctx context.Context, namespace, selector string) ([]pod, err
 	return pods.Items, err
 }
 
-// deletePods is "delete pods -l SELECTOR".
+// deletePods implements "delete pods -l SELECTOR".
 func (k *kube) deletePods(ctx context.Context) error {
 	pods, err := k.pods(ctx, k.namespace, k.selector)
 	for _, p := range pods {
@@ -38,7 +38,7 @@ func (k *kube) deletePods(ctx context.Context) error {
 	return err
 }
 
-// scale is "scale deployment NAME --replicas=N".
+// scale implements "scale deployment NAME --replicas=N".
 func (k *kube) scale(ctx context.Context, w []string) error {
 	res, names := parseResource(w)
 	if res != "deployments" || len(names) != 1 {
@@ -58,7 +58,7 @@ func (k *kube) scale(ctx context.Context, w []string) error {
 	return nil
 }
 
-// exec is "exec POD -- COMMAND" for the commands of hlctl selftest. No packet is sent: their outcome follows from the
+// exec implements "exec POD -- COMMAND" for the commands of hlctl selftest. No packet is sent: their outcome follows from the
 // MTUs of the Nodes and of their hosts.
 func (k *kube) exec(ctx context.Context, w []string) error {
 	if len(w) < 2 {
@@ -107,7 +107,7 @@ func (k *kube) exec(ctx context.Context, w []string) error {
 	return errUnsupported
 }
 
-// simulatePodConnection ends as a command does that talks to the first of some pods, and that timeout ends if packets are lost.
+// simulatePodConnection returns the result of a command that connects to the first of the pods. The command times out if packets are lost.
 func (k *kube) simulatePodConnection(ctx context.Context, from node, pods []pod, fullSize bool) error {
 	const timedOut = 143
 	if len(pods) == 0 {
@@ -139,7 +139,7 @@ func (k *kube) exitCodeError(code int) error {
 	return errTold
 }
 
-// mtu is that of the Node's first network card, in bytes.
+// mtu returns that of the Node's first network card, in bytes.
 func (n node) mtu() int {
 	if mtu, _ := strconv.Atoi(n.Meta.Annotations[annoMTU]); mtu > 0 {
 		return mtu

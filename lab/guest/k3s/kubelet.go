@@ -20,7 +20,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/system"
 )
 
-// conn is a verified way to one server.
+// conn is a verified connection to one server.
 type conn struct {
 	base  string // https://10.0.0.1:6443
 	http  *http.Client
@@ -124,7 +124,7 @@ type kubelet struct {
 	synced  int64 // the revision of the workloads whose containers run
 }
 
-// runAgent is the life of "k3s agent".
+// runAgent implements "k3s agent".
 func (p *process) runAgent(ctx context.Context) error {
 	text, err := p.cfg.token(p.v)
 	if err != nil {
@@ -160,8 +160,7 @@ func (p *process) runAgent(ctx context.Context) error {
 	return nil
 }
 
-// run registers the node, calls ready, and keeps its heartbeat until ctx ends.
-// What a server refuses is asked again for ever.
+// run registers the node, calls ready, and sends heartbeats until ctx is cancelled. Refused requests are retried forever.
 func (k *kubelet) run(ctx context.Context, ready func()) error {
 	retry := ms(max(k.o.Settings().RetryMs, 50))
 	for {
@@ -276,7 +275,7 @@ func (k *kubelet) fetchCertificate(ctx context.Context) error {
 	return last
 }
 
-// kubeletConfig is the kubelet's kubeconfig. In life it names the agent's own load
+// kubeletConfig returns the kubelet's kubeconfig. On a real system it names the agent's own load
 // balancer on 127.0.0.1:6444; here it names the server that was joined.
 func kubeletConfig(host string) []byte {
 	return fmt.Appendf(nil, `apiVersion: v1
@@ -302,7 +301,7 @@ users:
 `, dataDir+"/agent", host)
 }
 
-// learnServers notes all servers of the cluster, for when one goes.
+// learnServers records all servers of the cluster, for failover.
 func (k *kubelet) learnServers(ctx context.Context) {
 	if k.own {
 		return
@@ -369,7 +368,7 @@ func (k *kubelet) sendHeartbeat(ctx context.Context) error {
 	return nil
 }
 
-// desiredNode is the Node as this kubelet wants it.
+// desiredNode returns the Node as this kubelet wants it.
 func (k *kubelet) desiredNode() node {
 	n := node{APIVersion: "v1", Kind: "Node"}
 	m := k.o.Machine()

@@ -63,8 +63,7 @@ func readKubeVIP(manifest []byte) (k kubeVIP) {
 	}
 }
 
-// shareAddress keeps the pod as its manifest says, and has the API answer at the address while the guest
-// has it.
+// serveVirtualIP keeps the kube-vip pod in sync with its manifest, and serves the API at the virtual IP while the guest has it.
 func (s *server) shareAddress(ctx context.Context, api *http.Server) {
 	at := virtualIP{api: api}
 	defer at.release()

@@ -16,19 +16,18 @@ import (
 	"google.golang.org/grpc"
 )
 
-// portEtcdInner is where etcd itself listens for clients. What everybody knows is
-// portEtcd, which leads there: only a port that the guest opens itself can be made
-// unreachable.
+// portEtcdInner is where etcd itself listens for clients. The well-known portEtcd is proxied to it, because only a port
+// that the guest opens itself can be made unreachable.
 const portEtcdInner = 2378
 
-// etcdMember is this server's etcd with the way to it.
+// etcdMember is this server's etcd and the proxy of its client port.
 type etcdMember struct {
 	*embed.Etcd
 	stop func()
 	end  sync.Once
 }
 
-// Close ends both, once: etcd panics when it is closed again.
+// Close stops etcd and the proxy. It acts only once, because etcd panics when it is closed again.
 func (m *etcdMember) Close() {
 	m.end.Do(func() {
 		m.stop()
@@ -41,7 +40,7 @@ func (m *etcdMember) Close() {
 	})
 }
 
-// wasRemoved says that etcd stops, though nobody closed it: the cluster has put this member out.
+// wasRemoved reports whether etcd is stopping without Close, which means that the cluster has removed this member.
 func (m *etcdMember) wasRemoved() bool {
 	select {
 	case <-m.Server.StoppingNotify():
@@ -53,7 +52,7 @@ func (m *etcdMember) wasRemoved() bool {
 
 func innerURL(addr string) []url.URL { return urls(fmt.Sprintf("https://%s:%d", addr, portEtcdInner)) }
 
-// proxyClientPort opens etcd's client port and leads connections to etcd until stop is called.
+// proxyClientPort opens etcd's client port and forwards connections to etcd until stop is called.
 func (p *process) proxyClientPort(ctx context.Context) (stop func(), err error) {
 	if p.sqlite {
 		return func() {}, nil
@@ -97,7 +96,7 @@ func (p *process) leadOne(ctx context.Context, c net.Conn) {
 
 	done := make(chan struct{}, 2)
 	pass := func(to, from net.Conn) {
-		_, _ = io.Copy(to, from) // either side's end is the other's
+		_, _ = io.Copy(to, from) // when one side closes, so does the other
 		done <- struct{}{}
 	}
 	go pass(inner, c)
@@ -109,7 +108,7 @@ func (p *process) leadOne(ctx context.Context, c net.Conn) {
 }
 
 // callGate keeps etcd's database open while a call runs. etcd closes the database when it stops, by itself if the
-// member was removed, and does not wait for its calls. A call that then reads, as Status does, panics. In life that
+// member was removed, and does not wait for its calls. A call that then reads, as Status does, panics. On a real system that
 // would end k3s; here etcd runs in the process of the whole guest.
 type callGate struct {
 	server atomic.Pointer[etcdserver.EtcdServer]

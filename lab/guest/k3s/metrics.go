@@ -20,7 +20,7 @@ const (
 )
 
 // serveMetrics serves etcd's histogram of fsync durations until stop is called. The lab's etcd never waits for its
-// disk, so each scrape makes up some writes. The counts begin at 0 with each start, as in life.
+// disk, so each scrape makes up some writes. The counts begin at 0 with each start, as on a real system.
 func (p *process) serveMetrics(ctx context.Context) (stop func(), err error) {
 	if p.sqlite {
 		return func() {}, nil

@@ -38,7 +38,7 @@ func (m *meta) assignIdentity(now time.Time) {
 	m.Created = now.UTC().Truncate(time.Second)
 }
 
-// stamp is assignIdentity for an object that counts its generations.
+// stamp is like assignIdentity for an object that counts its generations.
 func (m *meta) stamp(now time.Time) {
 	m.assignIdentity(now)
 	m.Generation = 1
@@ -162,7 +162,7 @@ func (l *lease) isValid(now time.Time, grace time.Duration) bool {
 	return now.Sub(l.Renew) <= grace || now.Sub(l.Restored) <= grace
 }
 
-// withReady gives the node with the conditions that follow from its heartbeat, and from whether the cluster has a CNI.
+// withReady returns the node with the conditions that follow from its heartbeat, and from whether the cluster has a CNI.
 func withReady(n node, l *lease, now time.Time, grace time.Duration, cni bool) node {
 	c := condition{Type: "Ready", Status: "Unknown", Reason: "NodeStatusUnknown", Message: "Kubelet stopped posting node status."}
 	c.Transition = n.Meta.Created
@@ -234,7 +234,7 @@ type status struct {
 	Code       int    `json:"code"`
 }
 
-// rolesColumn is the ROLES column.
+// rolesColumn returns the ROLES column.
 func rolesColumn(n node) string {
 	var out []string
 	for _, k := range slices.Sorted(maps.Keys(n.Meta.Labels)) {
@@ -248,7 +248,7 @@ func rolesColumn(n node) string {
 	return strings.Join(out, ",")
 }
 
-// ageText is kubectl's short duration.
+// ageText returns kubectl's short duration.
 func ageText(d time.Duration) string {
 	switch {
 	case d < 2*time.Minute:

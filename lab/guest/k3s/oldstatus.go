@@ -21,9 +21,9 @@ var kubeletFlags = []string{
 	"container-log-max-size", "container-log-max-files", "streaming-connection-idle-timeout", "tls-cipher-suites", "fail-swap-on",
 }
 
-// start is the time before the kubelet's first report. k3s tells systemd that it is ready before its
-// kubelet runs, and ends when the kubelet does. Without an old status nobody can be misled, and that
-// time is saved. exit is what the kubelet has against its files, or nil.
+// start simulates the time before the kubelet's first report. k3s tells systemd that it is ready before its kubelet runs, and
+// exits when the kubelet does. The delay is skipped if the Node has no old status that could mislead a reader.
+// exit is the kubelet's error about its configuration files, or nil.
 func (k *kubelet) start(ctx context.Context, ready func(), exit error) error {
 	for _, arg := range k.cfg["kubelet-arg"] {
 		if name, _, _ := strings.Cut(strings.TrimLeft(arg, "-"), "="); !slices.Contains(kubeletFlags, name) {

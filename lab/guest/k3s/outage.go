@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
-// In life, a Node's grace period (40 s) outlasts an election of etcd (5 to 10 s). The lab's does not: no kubelet can
+// On a real system, a Node's grace period (40 s) outlasts an election of etcd (5 to 10 s). The lab's does not: no kubelet can
 // renew its lease during an election, or while the whole machine stalls, and all Nodes would look unreachable after it.
 // A server notices such an outage because the heartbeats of its own kubelet are late too.
 
@@ -37,7 +37,7 @@ func (o *outage) isRecent(now time.Time, late time.Duration) bool {
 	return overdue || now.Sub(o.resumed) < late
 }
 
-// lateBeat is the time in which every kubelet that runs renews its lease.
+// lateBeat returns the time in which every kubelet that runs renews its lease.
 func (s *server) lateBeat() time.Duration { return 2 * ms(s.o.Settings().HeartbeatMs) }
 
 // settledLeases returns the leases of the Nodes. If one has expired in an outage, it first gives the kubelets the

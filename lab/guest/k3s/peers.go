@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
-// followCut drops etcd's messages to and from the members that are on the other side of a parted network.
+// followPartition drops etcd's messages to and from the members on the other side of a network partition.
 func (p *process) followCut(ctx context.Context, e *embed.Etcd) {
 	parted := map[types.ID]bool{}
 	for sleep.For(ctx, 200*time.Millisecond) {

@@ -46,7 +46,7 @@ func (p *process) logf(level, format string, a ...any) {
 
 func (p *process) info(format string, a ...any) { p.logf("info", format, a...) }
 
-// newProcess does what both roles begin with.
+// newProcess does the setup that servers and agents share.
 func newProcess(c *shell.Call, o *system.OS, role string, args []string) (*process, error) {
 	p := &process{o: o, v: o.FS(), out: c.Stderr, version: c.Rest}
 	if c.User.UID != 0 {

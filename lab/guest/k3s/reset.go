@@ -16,9 +16,8 @@ const (
 	bootstrapKey = "/bootstrap/"
 )
 
-// clusterReset implements "k3s server --cluster-reset": etcd gets the data of a snapshot and this server as its only
-// member, and k3s ends. The authorities come out of the snapshot, for which the token must be the one of
-// then.
+// clusterReset implements "k3s server --cluster-reset": it restores etcd from a snapshot with this server as the only member,
+// and exits. The CAs come from the snapshot, which requires the token that was valid when the snapshot was taken.
 func (p *process) clusterReset(ctx context.Context) error {
 	file := p.cfg.get("cluster-reset-restore-path")
 	switch {
@@ -115,8 +114,7 @@ func (p *process) restoreEtcd(file string) (name string, err error) {
 	})
 }
 
-// afterReset is what the first start after a reset does: the password of this Node is that of an earlier
-// machine.
+// afterReset runs at the first start after a reset, when this Node's stored password belongs to an earlier machine.
 func (s *server) afterReset(ctx context.Context) error {
 	if !exists(s.v, resetFlag) {
 		return nil

@@ -13,8 +13,8 @@ import (
 
 var errOtherToken = errors.New("starting kubernetes: preparing server: bootstrap data already found and encrypted with different token")
 
-// checkToken ends a server whose token does not open the cluster's keys, or that fails comparePasswd. Otherwise the tokens are written
-// to the server's own files.
+// checkToken returns an error if the server's token does not decrypt the cluster's keys, or if comparePasswd fails.
+// Otherwise it writes the tokens to the server's files.
 func (s *server) checkToken(ctx context.Context) error {
 	r, err := s.client.Get(ctx, bootstrapKey, clientv3.WithPrefix())
 	if err != nil {
@@ -34,7 +34,7 @@ func (s *server) checkToken(ctx context.Context) error {
 	return errors.Join(s.writeTokens(), s.writePasswd())
 }
 
-// rotateToken is "k3s token rotate". It changes etcd and this server's own files. No configuration
+// rotateToken implements "k3s token rotate". It changes etcd and this server's own files. No configuration
 // changes, and all servers that run go on with the old token.
 func rotateToken(ctx context.Context, c *shell.Call, o *system.OS, args []string) int {
 	if len(args) != 2 || args[0] != "rotate" || !strings.HasPrefix(args[1], "--new-token=") {

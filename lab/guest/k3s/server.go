@@ -41,10 +41,10 @@ type server struct {
 
 	mu    sync.Mutex  // guards podListsFile
 	ready atomic.Bool // the API may be used
-	hung  atomic.Bool // it answers nobody any more
+	hung  atomic.Bool // the API no longer answers
 }
 
-// serve is the life of a server; it returns nil when ctx ends.
+// serve runs a k3s server. It returns nil when ctx is cancelled.
 func (p *process) serve(ctx context.Context) error {
 	s := &server{process: p}
 	if err := p.setDataAside(); err != nil {
@@ -155,7 +155,7 @@ func (p *process) serve(ctx context.Context) error {
 	case <-s.etcd.Server.StopNotify():
 	}
 
-	// It does not end: it asks for a restart in its log, and its API hangs.
+	// k3s does not exit here. It logs that it needs a restart, and its API hangs.
 	p.markRemoved()
 	s.hung.Store(true)
 	s.etcd.Close()
@@ -203,16 +203,15 @@ func (s *server) knownPeer(ctx context.Context) error {
 	}
 }
 
-// learnerState tells whether this etcd has no vote, and whether it is a member at all:
+// learnerState reports whether this etcd has no vote, and whether it is a member at all:
 // etcd's own IsLearner panics once the member was removed.
 func (s *server) learnerState() (learner, member bool) {
 	m := s.etcd.Server.Cluster().Member(s.etcd.Server.MemberID())
 	return m == nil || m.IsLearner, m != nil
 }
 
-// prepare finds out what this server is: a member that comes back, the first of
-// a new cluster, or a new one for an existing cluster; for that it gives the
-// cluster's etcd endpoints.
+// prepare determines whether this server is a returning etcd member, the first server of a new cluster, or a joining server.
+// For a joining server, it returns the cluster's etcd endpoints.
 func (s *server) prepare(ctx context.Context) ([]string, error) {
 	text, err := s.cfg.token(s.v)
 	if err != nil {
@@ -236,7 +235,7 @@ func (s *server) prepare(ctx context.Context) ([]string, error) {
 }
 
 // A server on SQLite keeps its objects in an etcd that only it can reach. That etcd's folder has the name of SQLite's
-// log, so a copy of the database without the log loses data, as in life.
+// log, so a copy of the database without the log loses data, as on a real system.
 const (
 	sqliteFile = dataDir + "/server/db/state.db"
 	sqliteLog  = sqliteFile + "-wal"
@@ -446,7 +445,7 @@ func (s *server) sameSettings(ctx context.Context, c *conn) error {
 	return nil
 }
 
-// serverCerts signs what the API serves with and its administrator.
+// signServerCerts signs the certificates of the API and of its administrator.
 func (s *server) serverCerts() error {
 	names := append([]string{
 		"127.0.0.1", "localhost", s.addr, s.name, "10.43.0.1", "kubernetes", "kubernetes.default", "kubernetes.default.svc",
@@ -499,10 +498,10 @@ users:
 	return s.v.Put(kubeconfigFile, []byte(text), mode)
 }
 
-// store is the objects' store of a server that is ready.
+// store returns the objects' store of a server that is ready.
 func (s *server) store() *store { return &store{c: s.client} }
 
-// memberInfo is the answer to /db/info.
+// memberInfo sends the answer to /db/info.
 func (s *server) memberInfo(w http.ResponseWriter, r *http.Request) {
 	list, err := s.client.MemberList(r.Context())
 	if err != nil {
@@ -525,5 +524,5 @@ func (s *server) memberInfo(w http.ResponseWriter, r *http.Request) {
 	replyJSON(w, map[string]any{"members": out})
 }
 
-// lastPathSegment is the last part of a request's path.
+// lastPathSegment returns the last part of a request's path.
 func lastPathSegment(r *http.Request) string { return path.Base(r.URL.Path) }

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/system"
 )
 
-// snapshot is "k3s etcd-snapshot save|ls|delete".
+// snapshot implements "k3s etcd-snapshot save|ls|delete".
 func snapshot(ctx context.Context, c *shell.Call, o *system.OS, args []string) int {
 	verb := "save"
 	if len(args) > 0 && !strings.HasPrefix(args[0], "-") {

@@ -119,7 +119,7 @@ func putAtRevision(ctx context.Context, c *clientv3.Client, key string, rev int6
 	return c.Txn(ctx).If(unchanged).Then(clientv3.OpPut(key, string(value))).Commit()
 }
 
-// changeNode applies a change to the newest version until nobody was faster.
+// changeNode applies a change to the newest version of a Node, and retries on conflict.
 func (s *store) changeNode(ctx context.Context, name string, fn func(*node) error) (node, error) {
 	for {
 		n, err := s.node(ctx, name)
@@ -135,7 +135,7 @@ func (s *store) changeNode(ctx context.Context, name string, fn func(*node) erro
 	}
 }
 
-// dropNode takes a node away with its heartbeat.
+// dropNode deletes a Node and its lease.
 func (s *store) dropNode(ctx context.Context, name string) error {
 	_, err := s.c.Txn(ctx).Then(clientv3.OpDelete(nodesKey+name), clientv3.OpDelete(leasesKey+name)).Commit()
 	return err
@@ -239,7 +239,7 @@ func (s *store) acquireLease(ctx context.Context, key, name string, lasts time.D
 
 	got, err := putAtRevision(ctx, s.c, key, rev, leaderLease{name, now.UTC()})
 	if err == nil && !got.Succeeded {
-		return s.acquireLease(ctx, key, name, lasts) // somebody was faster
+		return s.acquireLease(ctx, key, name, lasts) // another server wrote first
 	}
 	return err == nil, err
 }
@@ -249,7 +249,7 @@ func passwordSecret(nodeName string) string { return nodeName + ".node-password.
 // errPassword refuses a node that has another password.
 var errPassword = errors.New("Node password rejected, duplicate hostname or contents of '/etc/rancher/node/password' may not match server node-passwd entry, try enabling a unique node name with the --with-node-id flag") //nolint:staticcheck // the real text
 
-// checkPassword notes a new node's password, or compares a known one's.
+// checkPassword stores the password of a new node, or verifies the password of a known node.
 func (s *store) checkPassword(ctx context.Context, nodeName, password string) error {
 	name := passwordSecret(nodeName)
 	// The format is that of k3s. The cost is lower, and the salt is fixed.

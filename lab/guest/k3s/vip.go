@@ -29,7 +29,7 @@ type virtualIP struct {
 	stale    int          // sockets of other servers that were there first
 }
 
-// serveAt has the API answer at the address, in loopback only. A zero one gives the address up.
+// serveAt serves the API at the address, on loopback only. The zero address releases the virtual IP.
 func (s *virtualIP) serveAt(ctx context.Context, a netip.Addr) {
 	if !a.Is4() || !a.IsLoopback() {
 		s.release()

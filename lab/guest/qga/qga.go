@@ -64,7 +64,7 @@ func (l *limitedBuffer) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// New gives an agent of that guest.
+// New returns an agent of that guest.
 func New(o *system.OS) *Agent {
 	return &Agent{o: o, next: 1000, procs: map[int]*process{}, files: map[int]*os.File{}}
 }
@@ -171,8 +171,7 @@ func (a *Agent) answer(ctx context.Context, w io.Writer, msg []byte) error {
 
 type empty struct{}
 
-// execute gives a command's return value. Silent ones have no answer when they
-// succeed.
+// execute returns a command's result. noReply is true for commands that send no answer on success.
 func (a *Agent) execute(ctx context.Context, name string, raw json.RawMessage) (ret any, e *Error, silent bool) {
 	var args struct {
 		ID       int64    `json:"id"`

@@ -34,7 +34,7 @@ type Server struct {
 	UUID string // query-uuid
 
 	mu   sync.Mutex
-	conn net.Conn // the client that is heard, when it has done its capabilities
+	conn net.Conn // the current client, after it has negotiated capabilities
 }
 
 // Error is QEMU's refusal of a command.
@@ -57,7 +57,7 @@ type response struct {
 
 const greeting = `{"QMP": {"version": {"qemu": {"micro": 2, "minor": 0, "major": 10}, "package": "pve-qemu-kvm_10.0.2-4"}, "capabilities": ["oob"]}}` + "\r\n"
 
-// Serve hears clients one after the other until ctx ends.
+// Serve serves one client at a time until ctx is cancelled.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	stop := context.AfterFunc(ctx, func() { l.Close() })
 	defer stop()
@@ -73,7 +73,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	}
 }
 
-// Event tells the client, if there is one, that something happened.
+// SendEvent sends an event to the client, if one is connected.
 func (s *Server) Event(name string, data any) {
 	if data == nil {
 		data = map[string]any{}

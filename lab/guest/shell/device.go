@@ -58,7 +58,7 @@ func LookupUser(t *tree.Tree, name string) (User, bool) {
 	return User{}, false
 }
 
-// LookupGroup gives a group's number by name or number.
+// LookupGroup returns a group's number by name or number.
 func LookupGroup(t *tree.Tree, name string) (int, bool) {
 	b, err := t.Super().ReadFile("/etc/group")
 	if err != nil {

@@ -106,7 +106,7 @@ func rm(_ context.Context, c *Call, o options) int {
 	return code
 }
 
-// targetPath is where something named from lands when moved or copied to to.
+// targetPath returns where something named from lands when moved or copied to to.
 func (c *Call) targetPath(from, to string) string {
 	if fi, err := c.FS().Stat(c.Abs(to)); err == nil && fi.IsDir() {
 		return path.Join(c.Abs(to), path.Base(from))

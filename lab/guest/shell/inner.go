@@ -243,7 +243,7 @@ type stream struct {
 	io.Writer
 }
 
-// Close leaves the stream open: it belongs to the program's surroundings.
+// Close leaves the stream open, because it belongs to the caller.
 func (stream) Close() error { return nil }
 
 type nothing struct{}

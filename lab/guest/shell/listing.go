@@ -20,7 +20,7 @@ var listTools = map[string]Tool{
 	"dirname":  dirname,
 }
 
-// ownerNames gives the names behind the numbers.
+// ownerNames returns the names behind the numbers.
 func (c *Call) ownerNames(i *tree.Info) (user, group string) {
 	user = strconv.Itoa(i.UID)
 	group = strconv.Itoa(i.GID)

@@ -21,7 +21,7 @@ func (o options) has(names ...string) bool {
 	return false
 }
 
-// get gives the last value of the first of the names that was given.
+// get returns the last value of the first of the names that was given.
 func (o options) get(def string, names ...string) string {
 	for _, n := range names {
 		if v, ok := o.set[n]; ok {

@@ -21,7 +21,7 @@ var processTools = map[string]Tool{
 	"logger": func(context.Context, *Call) int { return 0 },
 }
 
-// sh is "sh [-eux] [-c SCRIPT [NAME ARGS...] | -s ARGS... | FILE ARGS...]".
+// sh implements "sh [-eux] [-c SCRIPT [NAME ARGS...] | -s ARGS... | FILE ARGS...]".
 func sh(ctx context.Context, c *Call) int {
 	args := c.Argv[1:]
 	var opts []string
@@ -312,7 +312,7 @@ func kill(_ context.Context, c *Call) int {
 	return c.Refuse("processes have no numbers here; use systemctl")
 }
 
-// flock is "flock FILE COMMAND". The lab ends a command with its connection, so nobody holds the lock.
+// flock implements "flock FILE COMMAND". The lab ends a command with its connection, so nobody holds the lock.
 func flock(ctx context.Context, c *Call) int {
 	if len(c.Argv) < 3 || strings.HasPrefix(c.Argv[1], "-") {
 		return c.Refuse("these arguments")

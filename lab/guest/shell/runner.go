@@ -26,7 +26,7 @@ import (
 const nowhere = "/dev/null/hl-lab"
 
 // Run runs a script as "sh -c" does, with p.Args as $0 and on, and the options
-// ("-e", "-u", "-x") set. It gives the exit code: 2 for a script that cannot be
+// ("-e", "-u", "-x") set. It returns the exit code: 2 for a script that cannot be
 // parsed, 143 when ctx ended first.
 func (s *Shell) Run(ctx context.Context, p Proc, script string, opts ...string) int {
 	if p.Stdout == nil {
@@ -109,7 +109,7 @@ type Killed int
 // Error names the signal.
 func (k Killed) Error() string { return "killed by signal " + strconv.Itoa(int(k)) }
 
-// Signal gives the exit code of a program whose ctx has ended: 128 + the
+// Signal returns the exit code of a program whose ctx has ended: 128 + the
 // signal, SIGTERM when nothing else is known.
 func Signal(ctx context.Context) int {
 	var k Killed
@@ -219,7 +219,7 @@ func (e environ) Each(fn func(string, expand.Variable) bool) {
 	}
 }
 
-// proc is the surroundings of a command inside the script.
+// proc returns the environment of a command inside the script.
 func (r *run) proc(hc interp.HandlerContext) Proc {
 	p := r.p
 	p.Dir = hc.Dir

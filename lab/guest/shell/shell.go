@@ -43,25 +43,25 @@ var Root = User{Name: "root", Home: "/root"}
 // Path is the search path of a login, as in Ubuntu's sudoers and /etc/environment.
 const Path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin"
 
-// Proc is what surrounds a running program.
+// Proc is the environment of a running program.
 type Proc struct {
 	User   User
 	Dir    string            // absolute, in the guest
-	Env    map[string]string // never the real one's
+	Env    map[string]string // never inherited from the real process
 	Stdin  io.Reader         // nil: empty
 	Stdout io.Writer
 	Stderr io.Writer
 	Args   []string // $0, $1, ... of a script
 }
 
-// Login is the surroundings of a fresh login of that user.
+// Login returns the environment of a new login of the user.
 func Login(u User) Proc {
 	return Proc{User: u, Dir: u.Home, Env: map[string]string{
 		"HOME": u.Home, "USER": u.Name, "LOGNAME": u.Name, "SHELL": "/bin/bash", "PATH": Path, "LANG": "C.UTF-8",
 	}}
 }
 
-// Tool is a simulated program. It gives its exit code, and returns early when
+// Tool is a simulated program. It returns its exit code, and returns early when
 // ctx ends.
 type Tool func(ctx context.Context, c *Call) int
 
@@ -86,7 +86,7 @@ type Shell struct {
 	covered  string // the folder with a tmpfs in that namespace
 }
 
-// New gives a shell with the tools that need nothing but the tree.
+// New returns a shell with the tools that need nothing but the tree.
 func New(t *tree.Tree) *Shell {
 	s := &Shell{Tree: t, tools: map[string]Tool{}, programs: map[string]Tool{}}
 	maps.Copy(s.tools, textTools)
@@ -125,16 +125,16 @@ func (s *Shell) Tools() []string {
 	return slices.Sorted(maps.Keys(s.tools))
 }
 
-// StandIn is the content of the file of a tool.
+// StandIn returns the content of the file of a tool.
 func StandIn(tool string) []byte { return []byte("#!hl-lab-tool " + tool + "\n") }
 
-// FS is the tree as the call's user sees it.
+// FS returns the tree as the call's user sees it.
 func (c *Call) FS() *tree.View { return c.sh.viewOf(c.User) }
 
-// Shell is the shell that the call runs in.
+// Shell returns the shell that the call runs in.
 func (c *Call) Shell() *Shell { return c.sh }
 
-// Name is the program's name without folders.
+// Name returns the program's name without folders.
 func (c *Call) Name() string { return path.Base(c.Argv[0]) }
 
 // Abs makes a path absolute from the call's folder.
@@ -150,20 +150,19 @@ func abs(dir, name string) string {
 // Printf writes to standard output.
 func (c *Call) Printf(format string, a ...any) { fmt.Fprintf(c.Stdout, format, a...) }
 
-// Fail writes "NAME: text" to standard error and gives 1.
+// Fail writes "NAME: text" to standard error and returns 1.
 func (c *Call) Fail(format string, a ...any) int {
 	fmt.Fprintf(c.Stderr, "%s: %s\n", c.Name(), fmt.Sprintf(format, a...))
 	return 1
 }
 
-// Refuse says that the lab does not simulate this; it gives 2, so a script
-// under set -e stops.
+// Refuse prints that the lab does not simulate a feature. It returns 2, so a script under set -e stops.
 func (c *Call) Refuse(what string) int {
 	fmt.Fprintf(c.Stderr, "%s: not simulated by hl-lab: %s\n", c.Name(), what)
 	return 2
 }
 
-// errorText gives an error's text as a C program would print it.
+// errorText returns an error's text as a C program would print it.
 func errorText(err error) string {
 	var pe *fs.PathError
 	if errors.As(err, &pe) {
@@ -189,7 +188,7 @@ func errorText(err error) string {
 	return strings.ToUpper(s[:1]) + s[1:]
 }
 
-// In gives standard input, never nil, whose reads end with ctx.
+// In returns standard input, never nil, whose reads end with ctx.
 func (c *Call) In(ctx context.Context) io.Reader {
 	if c.Stdin == nil {
 		return strings.NewReader("")
@@ -259,7 +258,7 @@ func checkExecutable(v *tree.View, file string) error {
 	return v.Access(file, 1)
 }
 
-// Exec runs one program and gives its exit code.
+// Exec runs one program and returns its exit code.
 func (s *Shell) Exec(ctx context.Context, p Proc, argv []string) int {
 	if p.Stdout == nil {
 		p.Stdout = io.Discard

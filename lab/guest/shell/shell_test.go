@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/tree"
 )
 
-// image gives a shell in a small tree inside dir.
+// image returns a shell in a small tree inside dir.
 func image(t interface {
 	Helper()
 	Fatal(...any)

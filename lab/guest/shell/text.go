@@ -38,7 +38,7 @@ func (c *Call) Open(name string, flag int) (io.ReadWriteCloser, error) {
 }
 
 // forEachInput calls fn with every named file, or with standard input when there is
-// none or it is "-". It gives 1 when one could not be read.
+// none or it is "-". It returns 1 when one could not be read.
 func (c *Call) forEachInput(ctx context.Context, names []string, fn func(name string, r io.Reader) error) int {
 	if len(names) == 0 {
 		names = []string{"-"}

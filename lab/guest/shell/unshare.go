@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/tree"
 )
 
-// Unshare is "unshare -m COMMAND". Only a tmpfs stays private to the command.
+// Unshare implements "unshare -m COMMAND". Only a tmpfs stays private to the command.
 func Unshare(ctx context.Context, c *Call) int {
 	if len(c.Argv) < 3 || c.Argv[1] != "-m" {
 		return c.Refuse("these arguments")

@@ -20,12 +20,12 @@ import (
 // Server serves one guest. All fields must be set.
 type Server struct {
 	HostKeys []ssh.Signer
-	// Authorized gives a user's keys as they are at that moment; an unknown user
+	// Authorized returns a user's keys as they are at that moment; an unknown user
 	// has none.
 	Authorized func(user string) []ssh.PublicKey
 	// Anybody accepts every key, as no real guest does.
 	Anybody bool
-	// Run runs a command as that user and gives its exit code; an empty command
+	// Run runs a command as that user and returns its exit code; an empty command
 	// is a shell that reads its commands from stdin. It ends with ctx, whose
 	// cause may be a shell.Killed.
 	Run func(ctx context.Context, user, command string, stdin io.Reader, stdout, stderr io.Writer) int
@@ -35,7 +35,7 @@ type Server struct {
 	Log func(text string)
 }
 
-// Serve accepts connections until ctx ends, then closes them all and returns.
+// Serve accepts connections until ctx is done, then closes them all and returns.
 // The listener is closed.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	cfg := &ssh.ServerConfig{
@@ -132,7 +132,7 @@ func (s *Server) serveSession(ctx context.Context, user string, nc ssh.NewChanne
 			return
 		case r, ok := <-reqs:
 			if !ok {
-				// The client is gone. As in life the command goes on, until it writes
+				// The client is gone. As on a real system the command goes on, until it writes
 				// or the guest stops; only what reads its input sees the end.
 				if running {
 					<-done
@@ -147,7 +147,7 @@ func (s *Server) serveSession(ctx context.Context, user string, nc ssh.NewChanne
 			}
 			switch r.Type {
 			case "env":
-				reply(false) // AcceptEnv is LANG LC_* in life; the lab has one locale
+				reply(false) // AcceptEnv is LANG LC_* on a real system; the lab has one locale
 			case "pty-req":
 				terminal = true
 				reply(true)

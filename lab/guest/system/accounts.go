@@ -20,7 +20,7 @@ func modeOf(m uint32) fs.FileMode {
 	return mode
 }
 
-// addUser makes a user with a home; one that is there already is given as it is.
+// addUser creates a user with a home folder. An existing user is returned unchanged.
 func (o *OS) addUser(want cloudinit.User) (shell.User, error) {
 	name := want.Name
 	if u, ok := shell.LookupUser(o.tree, name); ok {
@@ -115,7 +115,7 @@ func (o *OS) addAuthorizedKeys(u shell.User, keys []string) error {
 	return nil
 }
 
-// maySudo tells whether a user may become root without a password.
+// maySudo reports whether a user may become root without a password.
 func (o *OS) maySudo(u shell.User) bool {
 	if u.UID == 0 {
 		return true
@@ -164,7 +164,7 @@ RestartSec=0
 	"linux-image-generic": nil, "unattended-upgrades": nil, "python3": nil, "socat": nil, "conntrack": nil, "vim": nil,
 }
 
-// installPackage is apt-get install of one package.
+// installPackage implements apt-get install of one package.
 func (o *OS) installPackage(name string) error {
 	files, ok := packages[name]
 	if !ok {

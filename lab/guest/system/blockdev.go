@@ -20,7 +20,7 @@ import (
 // byID begins udev's name of a disk; its slot follows.
 const byID = "/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_drive-"
 
-// deviceName is the kernel's name of the data disk that it found as the nth, from 0. sda is the boot disk.
+// deviceName returns the kernel's name of the data disk that it found as the nth, from 0. sda is the boot disk.
 func deviceName(n int) string {
 	n++
 	if n >= 26 {
@@ -86,7 +86,7 @@ func (o *OS) onDisk(options string, missing int, do func(*shell.Call, DataDisk) 
 
 var errNoSignature = errors.New("no signature")
 
-// diskTools are the programs that work on data disks.
+// diskTools returns the programs that work on data disks.
 func (o *OS) diskTools() map[string]shell.Tool {
 	copyFile := o.Shell.Tool("dd")
 	succeed := o.Shell.Tool("true")

@@ -76,7 +76,7 @@ func (o *OS) cloudInit() *ciRun {
 	o.ci.Stages["init-local"].Start = now()
 	o.mu.Unlock()
 
-	// Its first stage takes away what says that an earlier boot's run has ended.
+	// The first stage removes the boot-finished file of an earlier boot.
 	if err := o.FS().RemoveAll(ciFinished); err != nil {
 		r.fail("init-local", err)
 	}
@@ -125,12 +125,12 @@ func (o *OS) cloudInit() *ciRun {
 	return r
 }
 
-// networkFile is what this cloud-init made of the network configuration. In life that is a file of
+// networkFile is what this cloud-init made of the network configuration. On a real system that is a file of
 // netplan's.
 const networkFile = "/etc/network/cloud-init.yaml"
 
-// keepNetwork takes the network configuration at the first boot of an instance, and later only if
-// it is told to (updates: {network: {when: [boot]}}).
+// storeNetworkConfig stores the network configuration at an instance's first boot. At later boots it does so only with
+// updates: {network: {when: [boot]}}.
 func (r *ciRun) keepNetwork(now string) error {
 	kept, err := r.o.FS().ReadFile(networkFile)
 	if err != nil || r.fresh || r.updatesNetwork() {
@@ -367,7 +367,7 @@ func (r *ciRun) writeFiles() error {
 		name, _, _ := strings.Cut(f.Owner, ":")
 		u, ok := shell.LookupUser(r.o.tree, name)
 		if !ok {
-			// As in life: files are written before the users are made.
+			// As on a real system: files are written before the users are made.
 			errs = append(errs, fmt.Errorf("OSError('Unknown user or group: \"getpwnam(): name not found: '%s'\"')", name))
 			continue
 		}

@@ -66,7 +66,7 @@ func (o *OS) apt(ctx context.Context, c *shell.Call) int {
 	return 0
 }
 
-// askMirror waits for the package mirror, and reports whether a command of apt can go on. As in life, an update does
+// askMirror waits for the package mirror, and reports whether a command of apt can go on. As on a real system, an update does
 // not fail for lack of a mirror.
 func (o *OS) askMirror(ctx context.Context, command string) bool {
 	now, _ := ReadSettings(o.m.LabDir) // the defaults, if it cannot be read
@@ -142,7 +142,7 @@ func (o *OS) getent(_ context.Context, c *shell.Call) int {
 	return 2
 }
 
-// cloudInitCommand is "cloud-init status [--wait] [--long] [--format json]".
+// cloudInitCommand implements "cloud-init status [--wait] [--long] [--format json]".
 func (o *OS) cloudInitCommand(ctx context.Context, c *shell.Call) int {
 	args := c.Argv[1:]
 	if len(args) == 0 || args[0] != "status" {
@@ -266,7 +266,7 @@ func (o *OS) cloudInitCommand(ctx context.Context, c *shell.Call) int {
 	return code
 }
 
-// qemuGA is the guest agent's service: while it runs, the channel is answered.
+// qemuGA implements the guest agent's service: while it runs, the channel is answered.
 func (o *OS) qemuGA(ctx context.Context, _ *shell.Call) int {
 	o.setAgent(true)
 	defer o.setAgent(false)

@@ -18,7 +18,7 @@ var stamps = map[string]string{
 	"short": "Jan 02 15:04:05", "short-iso": "2006-01-02T15:04:05-0700", "short-iso-precise": "2006-01-02T15:04:05.000000-0700",
 }
 
-// shortJournalLine is journalctl's line; host is left out with --no-hostname.
+// shortJournalLine returns journalctl's line; host is left out with --no-hostname.
 func (o *OS) shortJournalLine(e entry, format, host string) string {
 	switch format {
 	case "cat":

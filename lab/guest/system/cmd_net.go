@@ -214,7 +214,7 @@ func (o *OS) ss(ctx context.Context, c *shell.Call) int {
 	return 0
 }
 
-// HTTP gives a client whose connections leave from inside the guest.
+// HTTP returns a client whose connections leave from inside the guest.
 func (o *OS) HTTP(cfg *tls.Config, timeout time.Duration) *http.Client {
 	return &http.Client{
 		Timeout: timeout,
@@ -394,7 +394,7 @@ func (o *OS) curl(ctx context.Context, c *shell.Call) int {
 		cfg.RootCAs = x509.NewCertPool()
 		cfg.RootCAs.AppendCertsFromPEM(b)
 	} else if !insecure {
-		cfg.RootCAs = x509.NewCertPool() // the guest's own store knows nobody here
+		cfg.RootCAs = x509.NewCertPool() // the guest's trust store has no CA of the lab
 	}
 
 	if method == "" {

@@ -357,7 +357,7 @@ func (o *OS) unitShow(c *shell.Call, name string, missing bool, props []string, 
 	}
 }
 
-// timestamp is a time as systemctl shows it; empty for never.
+// timestamp returns a time as systemctl shows it; empty for never.
 func timestamp(t time.Time) string {
 	if t.IsZero() {
 		return ""
@@ -365,7 +365,7 @@ func timestamp(t time.Time) string {
 	return t.UTC().Format("Mon 2006-01-02 15:04:05 UTC")
 }
 
-// pgrep tells whether a service's program runs, which is what scripts ask.
+// pgrep reports whether a service's program runs, which is what scripts ask.
 func (o *OS) pgrep(_ context.Context, c *shell.Call) int {
 	args := slices.DeleteFunc(slices.Clone(c.Argv[1:]), func(a string) bool { return strings.HasPrefix(a, "-") })
 	if len(args) != 1 {

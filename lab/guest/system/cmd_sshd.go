@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/sshd"
 )
 
-// sshd is the SSH server's service, on every address of the guest.
+// sshd implements the SSH server's service, on every address of the guest.
 func (o *OS) sshd(ctx context.Context, c *shell.Call) int {
 	if len(c.Argv) > 1 && c.Argv[1] == "-t" {
 		return 0
@@ -61,7 +61,7 @@ func (o *OS) sshd(ctx context.Context, c *shell.Call) int {
 
 	Notify(ctx)
 	if len(listeners) == 0 {
-		<-ctx.Done() // nothing to listen on; as in life that is no error
+		<-ctx.Done() // nothing to listen on; as on a real system that is no error
 		return 0
 	}
 
@@ -105,8 +105,8 @@ func (o *OS) listenRetry(ctx context.Context, addr string) (net.Listener, error)
 	}
 }
 
-// askForPort has the lab end a guest that holds a port although its host is off. The processes of such a host are only
-// stopped, but a real machine without power holds no address.
+// askForPort asks the lab to kill a guest that holds a port although its host is off. The processes of such a host are only
+// suspended, whereas a real machine without power holds no address.
 func (o *OS) askForPort(ctx context.Context, addr string) {
 	off, _ := filepath.Glob(filepath.Join(o.m.LabDir, "hosts", "*", "off"))
 	program, err := os.Executable()

@@ -9,13 +9,13 @@ import (
 	"slices"
 )
 
-// Cut is the far side of a parted network: its hosts, with the addresses of their guests.
+// Partition is the far side of a network partition: its hosts, with the addresses of their guests.
 type Cut map[string][]string
 
-// CutFile holds the Cut of a lab.
+// PartitionFile returns the path of a lab's Partition.
 func CutFile(labDir string) string { return filepath.Join(labDir, "cut.json") }
 
-// ReadCut returns an empty Cut for a network that was never parted.
+// ReadPartition returns a lab's Partition, which is empty if the network was never partitioned.
 func ReadCut(labDir string) (Cut, error) {
 	cut := Cut{}
 	text, err := os.ReadFile(CutFile(labDir))
@@ -28,7 +28,7 @@ func ReadCut(labDir string) (Cut, error) {
 	return cut, json.Unmarshal(text, &cut)
 }
 
-// Parted reports whether an address is on the other side of a cut.
+// IsPartitionedFrom reports whether an address is on the other side of a network partition.
 func (o *OS) Parted(address string) bool {
 	o.wire.mu.Lock()
 	defer o.wire.mu.Unlock()

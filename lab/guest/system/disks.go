@@ -20,7 +20,7 @@ type DataDisk struct {
 	Dir    string // beside its volume: its file system, if it has one
 }
 
-// fileSystem is the type and the label of the disk's file system, "" for none.
+// fileSystem returns the type and the label of the disk's file system, "" for none.
 func (d DataDisk) fileSystem() (kind, label string) {
 	b, err := os.ReadFile(filepath.Join(d.Dir, "type"))
 	if err != nil {

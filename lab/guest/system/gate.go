@@ -15,12 +15,11 @@ import (
 const (
 	// gateBacklog is how many connections wait to be accepted, as sshd has it.
 	gateBacklog = 128
-	// gateSilence is after how long a connection on loopback will not come.
+	// loopbackDialTimeout is the timeout for a connection on loopback.
 	gateSilence = 100 * time.Millisecond
 )
 
-// gate is one listening port of the guest that can be closed or made unreachable while
-// the one who listens knows nothing of it.
+// faultListener is a listening port of the guest that a fault can close or make unreachable, unnoticed by the listening program.
 type gate struct {
 	o    *OS
 	addr string
@@ -29,7 +28,7 @@ type gate struct {
 	mu     sync.Mutex
 	inner  *net.TCPListener // nil while the port is refused
 	taking int              // goroutines in inner.Accept
-	idle   *sync.Cond       // taking has become 0
+	idle   *sync.Cond       // signalled when accepting drops to 0
 	conns  map[*gateConn]struct{}
 	ready  chan struct{} // closed when inner or the mode changes
 	closed chan struct{}
@@ -88,7 +87,7 @@ func OnSocket(raw syscall.RawConn, do func(fd int) error) error {
 	return errors.Join(err, failed)
 }
 
-// followPortMode applies what becomes of the port until the gate is closed.
+// followPortMode applies changes of the port's mode until the listener is closed.
 func (g *gate) followPortMode(changed <-chan struct{}) {
 	for {
 		select {
@@ -239,7 +238,7 @@ func (g *gate) Addr() net.Addr {
 	return a
 }
 
-// gateConn is a connection that stands still while its port is unreachable.
+// faultConn is a connection that blocks while its port is unreachable.
 type gateConn struct {
 	net.Conn
 	g    *gate
@@ -270,7 +269,7 @@ func (c *gateConn) waitUntilReachable() {
 	}
 }
 
-// Read implements net.Conn. Also the other side's end is not heard of.
+// Read implements net.Conn. While the port is unreachable, it does not report the peer's close either.
 func (c *gateConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.waitUntilReachable()
@@ -283,7 +282,7 @@ func (c *gateConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// CloseWrite ends what is sent, as a TCP connection's.
+// CloseWrite closes the sending side, as for a TCP connection.
 func (c *gateConn) CloseWrite() error {
 	if t, ok := c.Conn.(*net.TCPConn); ok {
 		return t.CloseWrite()

@@ -198,5 +198,5 @@ func (o *OS) bootID() string {
 	return b[:8] + "-" + b[8:12] + "-" + b[12:16] + "-" + b[16:20] + "-" + b[20:]
 }
 
-// Uptime is how long the OS has been up.
+// Uptime returns how long the OS has been up.
 func (o *OS) Uptime() time.Duration { return time.Since(o.booted) }

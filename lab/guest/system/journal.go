@@ -28,7 +28,7 @@ const (
 	journalLimit = 4 << 20
 )
 
-// journal is what journald keeps. It lies in the tree, so it survives a reboot.
+// journal is what journald keeps. It is in the tree, so it survives a reboot.
 type journal struct {
 	mu   sync.Mutex
 	v    *tree.View
@@ -137,7 +137,7 @@ func (j *journal) read(keep func(entry) bool) ([]entry, error) {
 	return out, sc.Err()
 }
 
-// follow gives the entries that there are, and a channel with those that are added until end.
+// follow returns the existing entries, and a channel that receives new entries until end is called.
 func (j *journal) follow(keep func(entry) bool) (es []entry, added <-chan entry, end func(), err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -179,7 +179,7 @@ func (w *lineWriter) Write(b []byte) (int, error) {
 	}
 }
 
-// flush gives out a last line without its end.
+// flush emits a last line that has no newline.
 func (w *lineWriter) flush() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/shell"
 )
 
-// InhibitDelayMax is how long logind lets a program delay a shutdown. Of its drop-ins, the last name wins.
+// InhibitDelayMax returns how long logind lets a program delay a shutdown. Of its drop-ins, the last name wins.
 func (o *OS) InhibitDelayMax() time.Duration {
 	files := map[string]string{}
 	for _, dir := range []string{"/usr/lib/systemd/logind.conf.d", "/etc/systemd/logind.conf.d"} {
@@ -49,7 +49,7 @@ func (o *OS) prepareForShutdown() {
 	}
 }
 
-// systemdInhibit is "systemd-inhibit --list".
+// systemdInhibit implements "systemd-inhibit --list".
 func (o *OS) systemdInhibit(_ context.Context, c *shell.Call) int {
 	if !slices.Contains(c.Argv, "--list") {
 		return c.Refuse("anything but --list")

@@ -11,12 +11,11 @@ import (
 	"github.com/homeiac/homelab/lab/disk"
 )
 
-// Machine is the virtual machine that the OS finds itself in.
+// Machine is the virtual machine that the OS runs on.
 type Machine struct {
 	Host   string // the lab's host
 	LabDir string // "": no lab around it, nothing is logged there
-	// OwnHost is a host that is a machine by itself, whose network is not the one of the
-	// machine that the lab is on.
+	// OwnHost means that the host is a separate machine, with a different network than the lab's machine.
 	OwnHost bool
 	VMID    int
 	Name    string

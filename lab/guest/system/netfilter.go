@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/shell"
 )
 
-// iptables rules and virtual interfaces are only remembered, and no packet passes them. They lie in /run, so a boot
+// iptables rules and virtual interfaces are only remembered, and no packet passes them. They are in /run, so a boot
 // forgets them.
 const (
 	rulesDir = "/run/hl-lab/rules"
@@ -24,7 +24,7 @@ func (o *OS) netfilterTools() map[string]shell.Tool {
 	}
 }
 
-// rulesFile is the file of the command's address family.
+// rulesFile returns the file of the command's address family.
 func rulesFile(c *shell.Call) string {
 	family, _, _ := strings.Cut(c.Name(), "-")
 	return path.Join(rulesDir, family)
@@ -50,7 +50,7 @@ func (o *OS) restoreRules(ctx context.Context, c *shell.Call) int {
 	return 0
 }
 
-// ipLink is "ip link add|show|delete NAME", for a virtual interface.
+// ipLink implements "ip link add|show|delete NAME", for a virtual interface.
 func (o *OS) ipLink(c *shell.Call, verb, name string) int {
 	file := path.Join(linksDir, name)
 	_, err := o.FS().Stat(file)

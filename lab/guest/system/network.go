@@ -65,7 +65,7 @@ func (o *OS) setUpNetwork(_ context.Context, cfg []cloudinit.Interface) error {
 	return errors.Join(append(errs, o.writeResolvConf(cfg), o.publishAddresses(out))...)
 }
 
-// nicName is what the image calls an interface. Those of the RHEL family boot with net.ifnames=0.
+// nicName returns what the image calls an interface. Those of the RHEL family boot with net.ifnames=0.
 func (m Machine) nicName(n int) string {
 	if m.likeRHEL() {
 		return fmt.Sprintf("eth%d", n)
@@ -108,7 +108,7 @@ const (
 	poolLast  = 199
 )
 
-// clientID is what an interface calls itself in DHCP. By default, systemd-networkd makes that from the machine-id.
+// clientID returns what an interface calls itself in DHCP. By default, systemd-networkd makes that from the machine-id.
 func (o *OS) clientID(mac string, c cloudinit.Interface) string {
 	if c.ByMAC || o.m.likeRHEL() {
 		return mac
@@ -117,7 +117,7 @@ func (o *OS) clientID(mac string, c cloudinit.Interface) string {
 	return mac + "/" + strings.TrimSpace(string(machine))
 }
 
-// leaseAddress gives the address of a client id from the lab's table DIR/dhcp.json, which
+// leaseAddress returns the address of a client id from the lab's table DIR/dhcp.json, which
 // all guests of the lab share. A client id keeps its address.
 func (o *OS) leaseAddress(client string, network netip.Prefix) (netip.Prefix, error) {
 	if o.m.LabDir == "" {

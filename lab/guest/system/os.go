@@ -72,23 +72,22 @@ func New(m Machine, programs func(*OS)) (*OS, error) {
 	return o, nil
 }
 
-// Machine is what the OS runs on.
+// Machine returns what the OS runs on.
 func (o *OS) Machine() Machine { return o.m }
 
-// Settings are the lab's.
+// Settings returns the lab's settings.
 func (o *OS) Settings() Settings { return o.m.Settings }
 
-// FS is the tree as root sees it.
+// FS returns the tree as root sees it.
 func (o *OS) FS() *tree.View { return o.tree.Super() }
 
-// Tree is the whole tree.
+// Tree returns the whole tree.
 func (o *OS) Tree() *tree.Tree { return o.tree }
 
-// Console notes a kernel message.
+// Console logs a kernel message.
 func (o *OS) Console(text string) { o.journal.add("", "kernel", 0, text) }
 
-// Run boots the guest and returns when it has stopped: by itself, or because
-// ctx, its power, ended. The OS cannot be run again.
+// Run boots the guest and returns when it has shut down, or when ctx is cancelled, which is a power cut. The OS cannot run again.
 func (o *OS) Run(ctx context.Context) (Reason, error) {
 	defer o.tree.Close()
 	id := make([]byte, 16)
@@ -140,7 +139,7 @@ func (o *OS) Run(ctx context.Context) (Reason, error) {
 	return reason, nil
 }
 
-// Shutdown begins an orderly end; the first call decides which.
+// Shutdown begins a clean shutdown. The first call decides the reason.
 func (o *OS) Shutdown(r Reason) {
 	o.downOnce.Do(func() {
 		o.mu.Lock()
@@ -171,7 +170,7 @@ func (o *OS) Wait(ctx context.Context, what string, d time.Duration) {
 	o.simulateDelay(ctx, what, d, time.Now())
 }
 
-// boot is what init does.
+// boot does what init does.
 func (o *OS) boot(ctx context.Context) {
 	o.Console("Linux version " + o.bootKernel() + " (lab)")
 	if err := LogBoot(o.m.LabDir, o.m.Name); err != nil {
@@ -213,14 +212,14 @@ func (o *OS) boot(ctx context.Context) {
 	close(o.ciDone)
 }
 
-// Hostname is the kernel's.
+// Hostname returns the kernel's hostname.
 func (o *OS) Hostname() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.hostname
 }
 
-// SetHostname sets it and, when static, /etc/hostname.
+// SetHostname sets the kernel's hostname and, if static is true, /etc/hostname.
 func (o *OS) SetHostname(name string, static bool) error {
 	o.mu.Lock()
 	o.hostname = name
@@ -242,7 +241,7 @@ func (o *OS) restoreHostname() {
 	}
 }
 
-// Addresses are the guest's that others in the lab can reach.
+// Addresses returns the guest's addresses that are reachable in the lab.
 func (o *OS) Addresses() []netip.Addr {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -257,10 +256,10 @@ func (o *OS) Addresses() []netip.Addr {
 	return out
 }
 
-// inLab says whether an address leads to nobody outside of the lab.
+// inLab reports whether an address stays within the lab.
 func (o *OS) inLab(a netip.Addr) bool { return o.m.OwnHost || a.IsLoopback() }
 
-// Address is the first of Addresses, as text; "" when there is none.
+// Address returns the first of Addresses, as text; "" when there is none.
 func (o *OS) Address() string {
 	if a := o.Addresses(); len(a) > 0 {
 		return a[0].String()
@@ -309,7 +308,7 @@ func (o *OS) Listen(ctx context.Context, port int) (net.Listener, error) {
 	return o.listenGated(ctx, net.JoinHostPort(own, strconv.Itoa(port)), port)
 }
 
-// AgentUp tells whether the guest agent runs.
+// AgentUp reports whether the guest agent runs.
 func (o *OS) AgentUp() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

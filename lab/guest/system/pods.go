@@ -14,8 +14,8 @@ type pod struct {
 	done   chan struct{}
 }
 
-// RunPod has a process of that name run with a configuration. One with another configuration is ended
-// first. shell.Signal tells run how it is ended.
+// RunPod ensures that a pod of that name runs with the configuration. A pod with another configuration is stopped first.
+// run can call shell.SignalExitCode to learn how it was stopped.
 func (o *OS) RunPod(name, config string, run func(context.Context)) {
 	o.mu.Lock()
 	old := o.pods[name]
@@ -37,7 +37,7 @@ func (o *OS) RunPod(name, config string, run func(context.Context)) {
 	})
 }
 
-// StopPod sends a pod a signal and waits for its end. It returns whether there was one.
+// StopPod sends a signal to a pod and waits until it exits. It reports whether the pod existed.
 func (o *OS) StopPod(name string, signal shell.Killed) bool {
 	o.mu.Lock()
 	p := o.pods[name]
@@ -50,7 +50,7 @@ func (o *OS) StopPod(name string, signal shell.Killed) bool {
 	return p != nil
 }
 
-// pkill is "pkill [-KILL] -x NAME", for pods.
+// pkill implements "pkill [-KILL] -x NAME", for pods.
 func (o *OS) pkill(_ context.Context, c *shell.Call) int {
 	args := c.Argv[1:]
 	signal := shell.Killed(15)
@@ -67,21 +67,21 @@ func (o *OS) pkill(_ context.Context, c *shell.Call) int {
 	return 0
 }
 
-// SharedAddress is the one that a pod has added to the first interface; zero for none.
+// VirtualIP returns the address that a pod has added to the first interface, or zero.
 func (o *OS) SharedAddress() netip.Prefix {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.shared
 }
 
-// SetSharedAddress adds it; zero takes it away.
+// SetVirtualIP adds the virtual IP. The zero value removes it.
 func (o *OS) SetSharedAddress(a netip.Prefix) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.shared = a
 }
 
-// ipAddrDel is "ip addr del ADDRESS", for the virtual IP.
+// ipAddrDel implements "ip addr del ADDRESS", for the virtual IP.
 func (o *OS) ipAddrDel(c *shell.Call, address string) int {
 	if o.SharedAddress().String() != address {
 		return c.Fail("ipv4: Address not found.")

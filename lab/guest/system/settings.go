@@ -11,8 +11,7 @@ import (
 	"time"
 )
 
-// Settings are what guests read of DIR/lab.json. What is not there is the
-// default; 0 is a value.
+// Settings are the values that guests read from DIR/lab.json. A missing key has its default, and 0 is a valid value.
 type Settings struct {
 	// Subnet is the lab's network, as CIDR.
 	Subnet string `json:"subnet"`
@@ -29,25 +28,25 @@ type Settings struct {
 	// A guest that runs sees a change of both.
 	MirrorMs   int  `json:"mirrorMs"`
 	MirrorDown bool `json:"mirrorDown"`
-	// LearnerTickMs is how often a leader checks learners; 15000 in life.
+	// LearnerTickMs is how often a leader checks learners; 15000 on a real system.
 	LearnerTickMs int `json:"learnerTickMs"`
 	// LearnerStallMs is after which time without progress a learner is removed;
-	// 300000 in life.
+	// 300000 on a real system.
 	LearnerStallMs int `json:"learnerStallMs"`
-	HeartbeatMs    int `json:"heartbeatMs"` // of a node; 10000 in life
-	NodeGraceMs    int `json:"nodeGraceMs"` // until an unreachable node is NotReady; 40000 in life
+	HeartbeatMs    int `json:"heartbeatMs"` // of a node; 10000 on a real system
+	NodeGraceMs    int `json:"nodeGraceMs"` // until an unreachable node is NotReady; 40000 on a real system
 	// RestartMs overrides RestartSec of units when it is not negative.
 	RestartMs int `json:"restartMs"`
-	// RetryMs is how often an agent asks its server again; 5000 in life.
+	// RetryMs is how often an agent asks its server again; 5000 on a real system.
 	RetryMs int `json:"retryMs"`
-	// ElectionMs is etcd's election timeout; 5000 in life.
+	// ElectionMs is etcd's election timeout; 5000 on a real system.
 	ElectionMs int `json:"electionMs"`
 	// AgentOutputBytes is how much of a command's output the guest agent keeps;
-	// 16 MiB in life.
+	// 16 MiB on a real system.
 	AgentOutputBytes int `json:"agentOutputBytes"`
 }
 
-// Defaults are the settings of a lab.json that says nothing.
+// Defaults returns the settings of an empty lab.json.
 func Defaults() Settings {
 	return Settings{
 		Subnet: "127.0.0.0/8", SSHPort: 2222, BootMs: 300, CloudInitMs: 500, ShutdownMs: 100, K3sStartMs: 400,
@@ -79,7 +78,7 @@ func ReadSettings(labDir string) (Settings, error) {
 	return s, nil
 }
 
-// Network gives the subnet that a bridge leads to, and whether there is one.
+// Network returns the subnet that a bridge leads to, and whether there is one.
 func (s Settings) Network(bridge string) (netip.Prefix, bool) {
 	text := s.Subnet
 	if b, ok := s.Bridges[bridge]; ok {

@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/tree"
 )
 
-// unitDirs are where unit files lie, the administrator's first.
+// unitDirs are where unit files are, the administrator's first.
 var unitDirs = []string{"/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system"}
 
 const wantsDir = "/etc/systemd/system/multi-user.target.wants"
@@ -194,7 +194,7 @@ func splitWords(s string) ([]string, error) {
 	return out, nil
 }
 
-// environment is what the unit's files and lines give.
+// environment returns what the unit's files and lines give.
 func (u *unitFile) environment(v *tree.View) (map[string]string, error) {
 	env := map[string]string{"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin", "LANG": "C.UTF-8"}
 	maps.Copy(env, u.env)

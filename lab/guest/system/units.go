@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/shell"
 )
 
-// unit is one service and what became of it.
+// unit is one service and its state.
 type unit struct {
 	name string
 
@@ -31,8 +31,7 @@ type unit struct {
 	kill     context.CancelCauseFunc // of the running process, nil without one
 }
 
-// serviceRun is one life of a unit, from its start job to its stop, through all
-// automatic restarts.
+// serviceRun is one run of a unit, from its start job to its stop, including all automatic restarts.
 type serviceRun struct {
 	stop  context.CancelCauseFunc
 	done  chan struct{} // closed at its end
@@ -67,7 +66,7 @@ func (us *units) getLocked(name string) *unit {
 	return u
 }
 
-// status is a snapshot.
+// status returns a snapshot.
 func (us *units) status(name string) unit {
 	us.mu.Lock()
 	defer us.mu.Unlock()
@@ -86,7 +85,7 @@ func (us *units) setState(u *unit, state, sub string) {
 var errJobFailed = errors.New("the control process exited with error code")
 
 // start runs a start job and waits until the unit is up or has failed. A unit
-// that is up is left alone. When ctx ends the job goes on without a waiter.
+// that is up is left alone. When ctx is done the job goes on without a waiter.
 func (us *units) start(ctx context.Context, name string) error {
 	if _, err := readUnit(us.o.FS(), name); err != nil {
 		return err
@@ -136,7 +135,7 @@ func (us *units) start(ctx context.Context, name string) error {
 	}
 }
 
-// stop ends a unit and waits for it.
+// stop stops a unit and waits until it has stopped.
 func (us *units) stop(ctx context.Context, name string) error {
 	us.mu.Lock()
 	u := us.getLocked(name)
@@ -274,7 +273,7 @@ func (f *unitFile) restartsAfter(code int) bool {
 	return f.restart == "always" || (f.restart == "on-failure" && code != 0)
 }
 
-// alwaysRestarts tells a service that is not meant to end, however it ends.
+// alwaysRestarts reports whether a service has Restart=always.
 func alwaysRestarts(f *unitFile) bool { return f != nil && f.restart == "always" }
 
 func (us *units) setKill(u *unit, kill context.CancelCauseFunc) {
@@ -293,8 +292,7 @@ func (us *units) finishLocked(run *serviceRun, err error) {
 	}
 }
 
-// A unit that starts this often in this time is given up, as systemd's defaults
-// have it.
+// systemd's default start limit: a unit that starts this often within this interval is not restarted.
 const (
 	startBurst    = 5
 	startInterval = 10 * time.Second
@@ -497,7 +495,7 @@ func (us *units) waitForAll() {
 	}
 }
 
-// stopAll ends every unit, as a shutdown does.
+// stopAll stops every unit, as a shutdown does.
 func (us *units) stopAll(ctx context.Context) {
 	us.mu.Lock()
 	var names []string

@@ -24,13 +24,13 @@ func (o *OS) dkms(_ context.Context, c *shell.Call) int {
 	return o.aptSystem().DKMS(c, runningKernel(c))
 }
 
-// bootKernel is the kernel that a boot takes.
+// bootKernel returns the kernel that a boot takes.
 func (o *OS) bootKernel() string {
 	files, _ := o.FS().ReadDir("/boot") // without it, the image's
 	return apt.Ubuntu.NextKernel(kernelRelease, files)
 }
 
-// runningKernel is the kernel of this boot.
+// runningKernel returns the kernel of this boot.
 func runningKernel(c *shell.Call) string {
 	if text, err := c.FS().ReadFile(kernelFile); err == nil {
 		return strings.TrimSpace(string(text))

@@ -14,22 +14,19 @@ import (
 	"time"
 )
 
-// How a port of a guest is reached. The lab says so in a file (WireFile), because
-// who may open a port on a network of this machine cannot be told to the kernel
-// without root.
+// The modes of a guest's port. The lab sets them in a file (WireFile), because filtering packets in the kernel needs root.
 const (
 	WireOpen   = ""
 	WireDrop   = "drop"   // what is sent to it vanishes: connecting times out
 	WireRefuse = "refuse" // nobody listens, and what was connected is cut
 )
 
-// WireFile is where the lab says how the ports of the VM of that name are reached:
-// a JSON object from port to one of the modes.
+// WireFile returns the path of the file with a VM's port modes: a JSON object from port to mode.
 func WireFile(labDir, host, name string) string {
 	return filepath.Join(labDir, "hosts", host, "wire", name+".json")
 }
 
-// ReadWire reads a wire file; none is all ports open.
+// ReadWire reads a wire file. If the file is missing, all ports are open.
 func ReadWire(file string) (map[int]string, error) {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -70,7 +67,7 @@ type wire struct {
 
 func newWire() *wire { return &wire{changed: make(chan struct{})} }
 
-// mode is a port's, and what is closed when any changes.
+// mode returns a port's mode, and a channel that is closed when any mode changes.
 func (w *wire) mode(port int) (string, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -116,7 +113,7 @@ func (o *OS) readWire() {
 	o.wire.set(modes, cut, o.m.Host)
 }
 
-// watchWire follows the wire file until ctx ends.
+// watchWire follows the wire file until ctx is done.
 func (o *OS) watchWire(ctx context.Context) {
 	tick := time.NewTicker(wirePoll)
 	defer tick.Stop()

@@ -72,7 +72,7 @@ func (v *View) Remove(name string) error {
 	return nil
 }
 
-// RemoveAll removes whatever lies at name; nothing there is fine.
+// RemoveAll removes whatever is at name; nothing there is fine.
 func (v *View) RemoveAll(name string) error {
 	fi, err := v.Lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -172,7 +172,7 @@ func (v *View) Link(old, name string) error {
 	return nil
 }
 
-// Readlink gives a link's text.
+// Readlink returns a link's text.
 func (v *View) Readlink(name string) (string, error) {
 	rel, err := v.resolve(name, false)
 	if err != nil {

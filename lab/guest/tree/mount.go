@@ -37,7 +37,7 @@ func openDisk(dir string) (*disk, error) {
 func (d *disk) Close() error { return errors.Join(d.folder.Close(), d.Root.Close()) }
 
 // disks are the folders that make up a guest's file system: that of its boot disk, and
-// those of disks that are mounted below it. Each path goes to the folder that it lies in.
+// those of disks that are mounted below it. Each path goes to the folder that it is in.
 type disks struct {
 	boot *disk
 
@@ -90,7 +90,7 @@ func (t *Tree) Bind(name, from string) error {
 	return nil
 }
 
-// Mounted says whether a disk is mounted at the guest's path name.
+// Mounted reports whether a disk is mounted at the guest's path name.
 func (t *Tree) Mounted(name string) bool {
 	rel, err := t.Super().resolve(name, true)
 	t.root.mu.RLock()
@@ -129,7 +129,7 @@ func (d *disks) at(rel string) (*disk, string) {
 	return d.mounted[best], cmp.Or(strings.TrimPrefix(rel[len(best):], "/"), ".")
 }
 
-// atBoth is at of two paths, which must lie on the same disk.
+// atBoth is like at of two paths, which must be on the same disk.
 func (d *disks) atBoth(a, b string) (*disk, string, string, error) {
 	r, a := d.at(a)
 	other, b := d.at(b)

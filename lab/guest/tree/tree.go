@@ -44,7 +44,7 @@ type meta struct {
 	Mode *fs.FileMode `json:"mode,omitempty"` // nil: the real file's own
 }
 
-// Open opens the tree that lies in the folder dir, making the folder when it is
+// Open opens the tree that is in the folder dir, making the folder when it is
 // not there.
 func Open(dir string) (*Tree, error) {
 	if err := os.MkdirAll(filepath.Join(dir, reserved), 0o755); err != nil {
@@ -74,13 +74,13 @@ func Open(dir string) (*Tree, error) {
 // Close releases the folder. What is open stays open.
 func (t *Tree) Close() error { return t.root.Close() }
 
-// As gives the tree as the user with that uid sees it; 0 may do everything.
+// As returns the tree as the user with that uid sees it; 0 may do everything.
 func (t *Tree) As(uid, gid int) *View { return &View{t: t, uid: uid, gid: gid} }
 
-// Super gives the tree as root sees it.
+// Super returns the tree as root sees it.
 func (t *Tree) Super() *View { return t.As(0, 0) }
 
-// HostPath is where a guest's path really lies, for the few things that cannot
+// HostPath returns where a guest's path really is, for the few things that cannot
 // work through the tree (an embedded etcd's data). All links are resolved, the
 // last part may be missing.
 func (t *Tree) HostPath(name string) (string, error) {
@@ -178,22 +178,22 @@ type Info struct {
 	UID, GID int
 }
 
-// Name is the last part of the path.
+// Name returns the last part of the path.
 func (i *Info) Name() string { return i.name }
 
-// Size is in bytes.
+// Size returns the size in bytes.
 func (i *Info) Size() int64 { return i.size }
 
-// Mode is the guest's, not the real file's.
+// Mode returns the mode in the guest, which can differ from the real file's mode.
 func (i *Info) Mode() fs.FileMode { return i.mode }
 
-// ModTime is when the content last changed.
+// ModTime returns when the content last changed.
 func (i *Info) ModTime() time.Time { return i.time }
 
-// IsDir tells folders.
+// IsDir reports whether the file is a folder.
 func (i *Info) IsDir() bool { return i.mode.IsDir() }
 
-// Sys is the real file's, for comparing identity only.
+// Sys returns the real file's data, which is only for comparing identity.
 func (i *Info) Sys() any { return i.sys }
 
 func (t *Tree) info(rel string, fi fs.FileInfo) *Info {

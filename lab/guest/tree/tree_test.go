@@ -94,7 +94,7 @@ func TestLinksStayInside(t *testing.T) {
 		}
 	}
 
-	// A link that was put there behind the tree's back is no way out either.
+	// A link that was created directly in the real folder cannot escape either.
 	if err := os.Symlink(dir, filepath.Join(dir, "t/evil")); err != nil {
 		t.Fatal(err)
 	}

@@ -23,10 +23,10 @@ func (v *View) Covering(folder string) *View {
 	return &View{t: v.t, uid: v.uid, gid: v.gid, covered: strings.Trim(folder, "/")}
 }
 
-// UID is the user whose view it is.
+// UID returns the user whose view it is.
 func (v *View) UID() int { return v.uid }
 
-// Tree is the whole tree.
+// Tree returns the whole tree.
 func (v *View) Tree() *Tree { return v.t }
 
 // resolve walks name part by part, following links inside the guest's root, and
@@ -102,7 +102,7 @@ func (v *View) resolve(name string, follow bool) (string, error) {
 
 func split(name string) []string { return strings.Split(name, "/") }
 
-// hasMoreParts tells whether a real part is still to come.
+// hasMoreParts reports whether a real part is still to come.
 func hasMoreParts(todo []string) bool {
 	for _, p := range todo {
 		if p != "" && p != "." {
@@ -181,8 +181,7 @@ func (v *View) checkChange(rel string) error {
 	return nil
 }
 
-// Access checks bits (4 read, 2 write, 1 execute) like access(2). Root may
-// execute only what somebody may.
+// Access checks bits (4 read, 2 write, 1 execute) like access(2). Root can execute a file only if it has an execute bit.
 func (v *View) Access(name string, bits fs.FileMode) error {
 	fi, err := v.Stat(name)
 	if err != nil {
@@ -220,7 +219,7 @@ func (v *View) stat(name string, follow bool) (*Info, error) {
 	return i, nil
 }
 
-// Real gives the path without links, like realpath(1).
+// Real returns the path without links, like realpath(1).
 func (v *View) Real(name string) (string, error) {
 	rel, err := v.resolve(name, true)
 	if err != nil {
@@ -229,7 +228,7 @@ func (v *View) Real(name string) (string, error) {
 	return path.Clean("/" + rel), nil
 }
 
-// OpenFile is os.OpenFile in the guest.
+// OpenFile is like os.OpenFile in the guest.
 func (v *View) OpenFile(name string, flag int, perm fs.FileMode) (*os.File, error) {
 	rel, err := v.resolve(name, true)
 	if err != nil {
@@ -275,8 +274,8 @@ func (v *View) OpenFile(name string, flag int, perm fs.FileMode) (*os.File, erro
 	return f, nil
 }
 
-// recordOwner notes the maker of a fresh entry, and its mode where the real one had to
-// be widened for the lab's own user by must.
+// recordOwner records the owner of a new entry. It also records the mode if the real file needed the extra bits in must,
+// which keep it accessible to the lab's user.
 func (v *View) recordOwner(rel string, perm, must fs.FileMode) error {
 	m := meta{UID: v.uid, GID: v.gid}
 	if perm.Perm()&must != must || perm&fs.ModeSticky != 0 {
@@ -325,7 +324,7 @@ func (v *View) WriteFile(name string, b []byte, perm fs.FileMode) error {
 	return f.Close()
 }
 
-// Put is WriteFile with the folders above and with exactly that mode.
+// Put is like WriteFile with the folders above and with exactly that mode.
 func (v *View) Put(name string, b []byte, perm fs.FileMode) error {
 	if err := v.MkdirAll(path.Dir(path.Clean("/"+name)), 0o755); err != nil {
 		return err

@@ -17,7 +17,7 @@ const haResources = "ha/resources.cfg"
 
 var haSection = regexp.MustCompile(`^(vm|ct):\s*(\d+)\s*$`)
 
-// haStates gives the state that HA is to keep each guest in, by "vm:100".
+// haStates returns the state that HA is to keep each guest in, by "vm:100".
 func haStates(h *node.Node) (map[string]string, error) {
 	data, err := os.ReadFile(h.Path("etc/pve", haResources))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -43,7 +43,7 @@ func haStates(h *node.Node) (map[string]string, error) {
 	return states, nil
 }
 
-// HAManaged says whether HA looks after a VM, and whether it is named there at all.
+// HAManaged reports whether HA manages a VM, and whether the VM is in HA's configuration at all.
 func HAManaged(h *node.Node, vmid string) (managed, configured bool, err error) {
 	states, err := haStates(h)
 	state, configured := states["vm:"+vmid]
@@ -76,7 +76,7 @@ func SetHA(h *node.Node, vmid, state string) error {
 	return h.WritePVE(haResources, []byte(strings.Join(out, "")))
 }
 
-// StartsAtBoot says whether a VM starts with its host. Under HA, onboot does not matter.
+// StartsAtBoot reports whether a VM starts with its host. Under HA, onboot does not matter.
 func StartsAtBoot(h *node.Node, vmid string, onboot bool) (bool, error) {
 	states, err := haStates(h)
 	if state := states["vm:"+vmid]; state != "" && state != "ignored" {

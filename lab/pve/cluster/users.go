@@ -132,7 +132,7 @@ func (u *userConfig) pool(name string) *pool {
 	return nil
 }
 
-// poolOf is the pool that a guest belongs to: one at most.
+// poolOf returns the pool that a guest belongs to: one at most.
 func (u *userConfig) poolOf(vmid string) *pool {
 	if i := slices.IndexFunc(u.pools, func(p *pool) bool { return slices.Contains(p.vms, vmid) }); i >= 0 {
 		return u.pools[i]
@@ -140,7 +140,7 @@ func (u *userConfig) poolOf(vmid string) *pool {
 	return nil
 }
 
-// definesName says whether one of the lines defines a name.
+// definesName reports whether one of the lines defines a name.
 func definesName(lines []string, kind, name string) bool {
 	return slices.ContainsFunc(lines, func(l string) bool { return strings.HasPrefix(l, kind+":"+name+":") })
 }
@@ -373,7 +373,7 @@ func apiACLUpdate(h *node.Node, p schema.Params) (any, error) {
 	})
 }
 
-// members are the users, groups and tokens that a change of permissions names.
+// members returns the users, groups and tokens that a change of permissions names.
 func (u *userConfig) members(p schema.Params) ([]string, error) {
 	var who []string
 	for _, g := range schema.SplitList(p["groups"]) {
@@ -400,7 +400,7 @@ func (u *userConfig) members(p schema.Params) ([]string, error) {
 	return who, nil
 }
 
-// Endpoints are the paths of the API about pools and permissions.
+// Endpoints returns the paths of the API about pools and permissions.
 func Endpoints(h *node.Node) []schema.Endpoint {
 	on := func(work func(*node.Node, schema.Params) (any, error)) func(schema.Params) (any, error) {
 		return func(p schema.Params) (any, error) { return work(h, p) }

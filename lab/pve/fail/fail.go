@@ -18,7 +18,7 @@ type failure struct {
 
 func (f *failure) Error() string { return f.text }
 
-// With is an error with an exit code and the text that Proxmox prints.
+// With returns an error with an exit code and the text that Proxmox prints.
 func With(code int, format string, a ...any) error {
 	return &failure{code: code, text: fmt.Sprintf(format, a...)}
 }
@@ -44,7 +44,7 @@ func (b *BadParams) Error() string {
 	return s.String()
 }
 
-// BadParam is a failed check of one parameter.
+// BadParam returns a failed check of one parameter.
 func BadParam(code int, key, format string, a ...any) error {
 	return &BadParams{Code: code, Faults: map[string]string{key: fmt.Sprintf(format, a...)}}
 }
@@ -54,7 +54,7 @@ func NotSimulated(format string, a ...any) error {
 	return With(255, "the lab does not simulate %s", fmt.Sprintf(format, a...))
 }
 
-// Code is the exit code of an error: 255 is Perl's die without an errno.
+// Code returns the exit code of an error: 255 is Perl's die without an errno.
 func Code(err error) int {
 	var f *failure
 	var b *BadParams
@@ -69,7 +69,7 @@ func Code(err error) int {
 	return 255
 }
 
-// Errno is the system's own words for an error, as Perl's $! gives them.
+// Errno returns the system's own words for an error, as Perl's $! gives them.
 func Errno(err error) string {
 	var errno interface{ Error() string }
 	for e := err; e != nil; e = errors.Unwrap(e) {

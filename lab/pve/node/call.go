@@ -45,7 +45,7 @@ func (r *Call) Quietly(work func(*Call) error) error {
 	return work(&q)
 }
 
-// Context ends when the program gets a signal to end.
+// Context returns a context that is cancelled when the program gets a termination signal.
 func (r *Call) Context() context.Context { return r.ctx }
 
 // Sleep waits on the host's clock.

@@ -9,7 +9,7 @@ import (
 // through it, so that tests need not wait.
 type Clock interface {
 	Now() time.Time
-	// Sleep returns early, with the context's cause, when ctx ends.
+	// Sleep returns early, with the context's cause, when ctx is done.
 	Sleep(ctx context.Context, d time.Duration) error
 }
 

@@ -32,8 +32,7 @@ var timing = sync.OnceValue(func() map[string]time.Duration {
 // the rest is its work.
 type CallTime struct{ Startup, Work time.Duration }
 
-// Cost looks up what a call takes. What was not measured takes what starting
-// the program was measured to take.
+// Cost returns how long a call takes. A call that was not measured takes the program's measured startup time.
 func (h *Node) Cost(program string, args []string) CallTime {
 	if h.cfg.QMCost != "real" {
 		return CallTime{}

@@ -8,19 +8,15 @@ import (
 	"github.com/homeiac/homelab/lab/pve/fail"
 )
 
-// Faults is what is wrong with a host that its own files do not show. The lab
-// puts it there and takes it away again.
+// Faults are the injected faults of a host that its files do not show.
 type Faults struct {
-	// Hang keeps every program from doing anything, and pvestatd too: what they all
-	// wait for does not come. They go on when it is over.
+	// Hang blocks every program, and pvestatd too, until the fault is switched off.
 	Hang bool `json:"hang,omitempty"`
-	// Fail are the commands of qm that end at once ("destroy", "disk move"), "*" for
-	// all that change a VM.
+	// Fail lists the commands of qm that fail at once ("destroy", "disk move"). "*" means all commands that change a VM.
 	Fail []string `json:"fail,omitempty"`
-	// Die is the point at which the next program that comes to it is killed: one that
-	// reached tells of. It is killed once.
+	// Die names a point (see DieIfAt) at which the next program is killed. The fault applies only once.
 	Die string `json:"die,omitempty"`
-	// StorageOff are storages that are away.
+	// StorageOff lists the storages that are offline.
 	StorageOff []string `json:"storageOff,omitempty"`
 	// MetadataFull are storages whose thin pool has used up its metadata.
 	MetadataFull []string `json:"metadataFull,omitempty"`
@@ -37,7 +33,7 @@ type Faults struct {
 // hangPoll is how often a hung program checks whether it may go on.
 const hangPoll = 50 * time.Millisecond
 
-// injectedFailure is the refusal of a command that is to fail. All commands that change a VM
+// injectedFailure returns the refusal of a command that is to fail. All commands that change a VM
 // take its lock first, so this is what a host says whose /run is full.
 func (r *Call) injectedFailure(lock string) error {
 	for _, f := range r.cfg.Faults.Fail {
@@ -48,7 +44,7 @@ func (r *Call) injectedFailure(lock string) error {
 	return nil
 }
 
-// Reached kills the program, as kill -9 would, at the point where it is to die.
+// DieIfAt kills the program, as kill -9 would, if Faults.Die names this point.
 func (r *Call) Reached(point string) {
 	if r.cfg.Faults.Die != point {
 		return
@@ -58,8 +54,7 @@ func (r *Call) Reached(point string) {
 	select {} // the signal is on its way
 }
 
-// Hung waits while the host's programs hang. What was read of the host before may
-// have changed meanwhile, so it is read again.
+// WaitWhileHung blocks while the host's programs hang. It then reads the host again, which may have changed meanwhile.
 func (r *Call) Hung() error {
 	for r.cfg.Faults.Hang {
 		if err := r.Sleep(hangPoll); err != nil {

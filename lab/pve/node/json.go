@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// CompactJSON is JSON as Perl's canonical JSON prints it: sorted, no spaces,
+// CompactJSON returns JSON as Perl's canonical JSON prints it: sorted, no spaces,
 // no escapes for HTML.
 func CompactJSON(v any) string {
 	var b strings.Builder
@@ -18,7 +18,7 @@ func CompactJSON(v any) string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// PerlJSON is JSON as Perl's pretty printer lays it out.
+// PerlJSON returns JSON as Perl's pretty printer lays it out.
 func PerlJSON(v any) string { return perlValue(v, 0) }
 
 func perlValue(v any, depth int) string {

@@ -17,7 +17,7 @@ func (h *Node) netDevicePath(name string, elem ...string) string {
 	return h.Path(append([]string{"sys/class/net", name}, elem...)...)
 }
 
-// HasLink says whether the host has an interface.
+// HasLink reports whether the host has an interface.
 func (h *Node) HasLink(name string) bool {
 	_, err := os.Stat(h.netDevicePath(name))
 	return err == nil
@@ -28,13 +28,13 @@ func (h *Node) linkFile(name, file string) string {
 	return strings.TrimSpace(string(data))
 }
 
-// BridgeMTU is the MTU of a bridge, 0 when it does not exist.
+// BridgeMTU returns the MTU of a bridge, 0 when it does not exist.
 func (h *Node) BridgeMTU(name string) int {
 	n, _ := strconv.Atoi(h.linkFile(name, "mtu"))
 	return n
 }
 
-// PlugRefusal is what Proxmox's network script says against a NIC with a VLAN tag or trunks, or "".
+// WhyCannotPlug returns the error text of Proxmox's network script for a NIC with a VLAN tag or trunks, or "".
 func (h *Node) PlugRefusal(bridge, tag, trunks string) string {
 	ports := h.PhysicalPorts(bridge)
 	switch {
@@ -56,7 +56,7 @@ func (h *Node) PlugRefusal(bridge, tag, trunks string) string {
 	return ""
 }
 
-// PhysicalPorts are a bridge's ports that are no guest's.
+// PhysicalPorts returns the ports of a bridge that belong to no guest.
 func (h *Node) PhysicalPorts(bridge string) []string {
 	entries, err := os.ReadDir(h.netDevicePath(bridge, "brif"))
 	if err != nil {
@@ -205,7 +205,7 @@ func (h *Node) OwnTaps(vmid string, pid int) error {
 	return os.WriteFile(h.Path("var/lib/lab/taps", vmid), []byte(strconv.Itoa(pid)), 0o644)
 }
 
-// TapOwner is the live kvm that holds a tap, or 0.
+// TapOwner returns the live kvm that holds a tap, or 0.
 func (h *Node) TapOwner(tap, vmid string) int {
 	data, err := os.ReadFile(h.Path("var/lib/lab/taps", vmid))
 	if err != nil || !h.HasLink(tap) {

@@ -53,8 +53,8 @@ type Config struct {
 	Mounts []string `json:"mounts,omitempty"`
 	// NoQMEventd leaves run files of dead guests where they are.
 	NoQMEventd bool `json:"noQMEventd,omitempty"`
-	// Own is a host that is a machine by itself: its file system is the machine's, and
-	// its processor, memory and bridges are the machine's too, which nobody writes.
+	// Own means that the host is a separate machine. It uses that machine's file system, processor, memory and bridges,
+	// so the lab writes no simulated hardware files.
 	Own bool `json:"own,omitempty"`
 	// Faults is what is wrong with the host.
 	Faults Faults `json:"trouble,omitzero"`
@@ -139,7 +139,7 @@ func (h *Node) Update(change func(*Config)) error {
 	return errors.Join(h.writeBridges(), h.WriteProc(h.clock.Now()))
 }
 
-// Path is where a file of the host lies: path("/var/lib/vz") is below ROOT.
+// Path returns where a file of the host is: path("/var/lib/vz") is below ROOT.
 func (h *Node) Path(elem ...string) string {
 	if h.cfg.Own {
 		return filepath.Join(append([]string{"/"}, elem...)...)
@@ -147,12 +147,12 @@ func (h *Node) Path(elem ...string) string {
 	return filepath.Join(append([]string{h.dir, "root"}, elem...)...)
 }
 
-// nodeDir is the node's own folder in /etc/pve.
+// nodeDir returns the node's own folder in /etc/pve.
 func (h *Node) nodeDir(elem ...string) string {
 	return h.Path(append([]string{"etc/pve/nodes", h.cfg.NodeName}, elem...)...)
 }
 
-// Pmxcfs is the folder that stands for the cluster file system.
+// Pmxcfs returns the folder that stands for the cluster file system.
 func (h *Node) Pmxcfs() string { return pmxcfsDir(h.cfg) }
 
 func pmxcfsDir(cfg Config) string {
@@ -197,7 +197,7 @@ func LockFile(path string) (unlock func(), err error) {
 	return func() { f.Close() }, nil
 }
 
-// Now is the host's clock.
+// Now returns the host's clock.
 func (h *Node) Now() time.Time { return h.clock.Now() }
 
 // Node is one simulated host, as its programs and its daemons see it.
@@ -208,7 +208,7 @@ type Node struct {
 	limits Timeouts
 }
 
-// Timeouts are the limits of the real programs; tests shorten them.
+// Timeouts are the timeouts of the real programs. Tests shorten them.
 type Timeouts struct {
 	QMPConnect time.Duration // until a QMP greeting
 	QMPStatus  time.Duration // the same for qm status
@@ -218,7 +218,7 @@ type Timeouts struct {
 	ScopeGone  time.Duration // from the stop of a VM's scope until systemd knows of none
 }
 
-// Open reads a host that newNode made. hostDir is DIR/hosts/NAME.
+// Open reads a host that New created. hostDir is DIR/hosts/NAME.
 func Open(hostDir string) (*Node, error) {
 	data, err := os.ReadFile(filepath.Join(hostDir, "host.json"))
 	if err != nil {
@@ -247,16 +247,16 @@ func Open(hostDir string) (*Node, error) {
 	return h, nil
 }
 
-// SetTime gives the host another clock and other limits, so that tests need not wait.
+// SetTime replaces the host's clock and timeouts, so that tests need not wait.
 func (h *Node) SetTime(c Clock, limits Timeouts) {
 	h.clock = c
 	h.limits = limits
 }
 
-// Limits are the host's timeouts.
+// Timeouts returns the host's timeouts.
 func (h *Node) Limits() Timeouts { return h.limits }
 
-// Outside is a file of the host's folder that the host itself does not see.
+// OutsidePath returns a path in the host's folder that is outside the host's root.
 func (h *Node) Outside(elem ...string) string {
 	return filepath.Join(append([]string{h.dir}, elem...)...)
 }

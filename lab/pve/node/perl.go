@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// programs are where Proxmox's programs lie that are written in Perl.
+// programs are where Proxmox's programs are that are written in Perl.
 var programs = []string{"usr/sbin/qm", "usr/sbin/pvesm", "usr/bin/pvesh"}
 
 // Modules is a variable in the environment of a program: "load" when it is only to take the time

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/fail"
 )
 
-// ClusterState is what the lab remembers of one cluster file system. It lies
+// ClusterState is what the lab remembers of one cluster file system. It is
 // beside the simulated files, in no host's /etc/pve.
 type ClusterState struct {
 	Cluster string                  `json:"cluster"`
@@ -90,7 +90,7 @@ func (h *Node) SetCorosync(runs bool) error {
 	})
 }
 
-// Votes says whether corosync runs on the host.
+// Votes reports whether corosync runs on the host.
 func (h *Node) Votes() bool {
 	s, err := ReadClusterState(h.Pmxcfs())
 	return err == nil && s.hasVote(h.cfg.NodeName)
@@ -266,7 +266,7 @@ func (s *ClusterState) formatVersions() string {
 	return b.String()
 }
 
-// SortedIDs gives the VMIDs that are the keys of a map, by number.
+// SortedIDs returns the VMIDs that are the keys of a map, by number.
 func SortedIDs[V any](m map[string]V) []string {
 	ids := make([]string, 0, len(m))
 	for id := range m {
@@ -295,19 +295,19 @@ func Refresh(pmxcfsDir string) error {
 	return s.refresh(pmxcfsDir)
 }
 
-// Mounted says whether pmxcfs runs on this host: else /etc/pve is empty.
+// Mounted reports whether pmxcfs runs on this host: else /etc/pve is empty.
 func (h *Node) Mounted() bool {
 	entries, err := os.ReadDir(h.Path("etc/pve"))
 	return err == nil && len(entries) > 0
 }
 
-// Quorate says whether the cluster has a quorum.
+// Quorate reports whether the cluster has a quorum.
 func (h *Node) Quorate() bool {
 	s, err := ReadClusterState(h.Pmxcfs())
 	return err == nil && s.Quorate && s.hasVote(h.cfg.NodeName)
 }
 
-// WhereIs tells the node and type of a guest anywhere in the cluster.
+// LocateGuest returns the node and type of a guest anywhere in the cluster.
 func (h *Node) WhereIs(vmid string) (ClusterGuest, bool) {
 	s, err := ReadClusterState(h.Pmxcfs())
 	if err != nil {
@@ -317,7 +317,7 @@ func (h *Node) WhereIs(vmid string) (ClusterGuest, bool) {
 	return g, ok
 }
 
-// ConfPath is where the configuration of a VM of this node lies.
+// ConfPath returns where the configuration of a VM of this node is.
 func (h *Node) ConfPath(vmid string) string { return h.nodeDir("qemu-server", vmid+".conf") }
 
 // WritePVE replaces a file in /etc/pve as pmxcfs clients do: beside, then
@@ -349,7 +349,7 @@ func (h *Node) RemovePVE(name string) error {
 	return Refresh(h.Pmxcfs())
 }
 
-// CheckQuorum is what create and start do before anything else.
+// CheckQuorum returns an error without quorum. create and start call it first.
 func (h *Node) CheckQuorum() error {
 	if !h.Quorate() {
 		return fail.With(2, "cluster not ready - no quorum?")
@@ -357,7 +357,7 @@ func (h *Node) CheckQuorum() error {
 	return nil
 }
 
-// KnowsNode says whether a node belongs to the cluster.
+// KnowsNode reports whether a node belongs to the cluster.
 func (r *Call) KnowsNode(node string) bool {
 	s, err := ReadClusterState(r.Pmxcfs())
 	return err == nil && slices.ContainsFunc(s.Nodes, func(n clusterNode) bool { return n.Name == node })

@@ -12,12 +12,12 @@ import (
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
-// UsedMemory is what the host and its running VMs take, in bytes.
+// UsedMemory returns what the host and its running VMs take, in bytes.
 func (h *Node) UsedMemory() int64 {
 	return min(BaseMemory(h.cfg.MemoryBytes)+h.runningMemory(), h.cfg.MemoryBytes)
 }
 
-// Kernel is the version of the host's kernel.
+// Kernel returns the version of the host's kernel.
 func (h *Node) Kernel() string {
 	if h.cfg.Kernel != "" {
 		return h.cfg.Kernel
@@ -33,10 +33,10 @@ func (h *Node) bootID() string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
 }
 
-// BaseMemory is what a host takes without guests.
+// BaseMemory returns what a host takes without guests.
 func BaseMemory(total int64) int64 { return min(1<<30, total/4) }
 
-// Uptime is how long the host is up, in seconds. A clock that is wrong does not
+// Uptime returns how long the host is up, in seconds. A clock that is wrong does not
 // change it.
 func (h *Node) Uptime(now time.Time) int64 {
 	return int64(math.Max((now.Sub(h.cfg.Boot) - h.cfg.Faults.ClockSkew).Seconds(), 0))
@@ -110,7 +110,7 @@ func (h *Node) writeARC() error {
 	return ReplaceFile(h.Path("proc/spl/kstat/zfs/arcstats"), []byte(text), 0o444)
 }
 
-// runningMemory is what the running VMs were given and the containers use, in bytes.
+// runningMemory returns what the running VMs were given and the containers use, in bytes.
 func (h *Node) runningMemory() int64 {
 	ids, err := h.Guests()
 	if err != nil {

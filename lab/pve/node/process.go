@@ -14,16 +14,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// RunFile is one of a guest's files in /var/run/qemu-server.
+// RunFile returns one of a guest's files in /var/run/qemu-server.
 func (h *Node) RunFile(vmid, kind string) string {
 	return h.Path("run/qemu-server", vmid+"."+kind)
 }
 
-// PIDFileArg is how the pid file stands in kvm's arguments.
+// PIDFileArg returns how the pid file stands in kvm's arguments.
 func PIDFileArg(vmid string) string { return "/var/run/qemu-server/" + vmid + ".pid" }
 
-// Running is the pid of a VM's kvm, or 0. A pid file counts only when its
-// process is this host's kvm with that very pid file.
+// RunningPID returns the pid of a VM's kvm, or 0. A pid file counts only if its process is this host's kvm with that pid file.
 func (h *Node) Running(vmid string) int {
 	data, err := os.ReadFile(h.RunFile(vmid, "pid"))
 	if err != nil {
@@ -51,7 +50,7 @@ func (h *Node) Guests() ([]string, error) {
 	return SortedIDs(ids), nil
 }
 
-// RemoveRunFiles is what remains to do after a guest's kvm has ended.
+// RemoveRunFiles cleans up after a guest's kvm has exited.
 func (h *Node) RemoveRunFiles(vmid string) error {
 	var errs error
 	for _, kind := range []string{"pid", "qmp", "qga", "vnc", "serial0", "serial1", "serial2", "serial3", "cleanup"} {
@@ -93,7 +92,7 @@ func (h *Node) Cleanup() error {
 	return errs
 }
 
-// MemoryOf is the resident memory of a process in bytes.
+// MemoryOf returns the resident memory of a process in bytes.
 func MemoryOf(pid int) int64 {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
 	if err != nil {
@@ -115,7 +114,7 @@ func Terminate(pid int, sig syscall.Signal) error {
 	return nil
 }
 
-// argvOf is the command line of a process; none when it is gone, or a zombie.
+// argvOf returns the command line of a process; none when it is gone, or a zombie.
 func argvOf(pid int) []string {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	if err != nil || len(data) == 0 {
@@ -124,7 +123,7 @@ func argvOf(pid int) []string {
 	return strings.Split(strings.TrimSuffix(string(data), "\x00"), "\x00")
 }
 
-// optionValue is the value after an option of a command line, or "".
+// optionValue returns the value after an option of a command line, or "".
 func optionValue(argv []string, option string) string {
 	if i := slices.Index(argv, option); i > 0 && i+1 < len(argv) {
 		return argv[i+1]
@@ -132,7 +131,7 @@ func optionValue(argv []string, option string) string {
 	return ""
 }
 
-// IsKVM says whether a process is the kvm of a VM of this host.
+// IsKVM reports whether a process is the kvm of a VM of this host.
 func (h *Node) IsKVM(pid int, vmid string) bool {
 	argv := argvOf(pid)
 	return argv != nil && argv[0] == h.Path("usr/bin/kvm") && optionValue(argv, "-pidfile") == PIDFileArg(vmid)

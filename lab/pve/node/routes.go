@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// MAC is the MAC address of the lab's machine at an IPv4 address, unless it is a guest.
+// MAC returns the MAC address of the lab's machine at an IPv4 address, unless it is a guest.
 func MAC(a netip.Addr) net.HardwareAddr { return append(net.HardwareAddr{2, 0}, a.AsSlice()...) }
 
 // writeRoutes writes the kernel's tables of routes and addresses. A bridge that is down keeps its address and loses

@@ -81,13 +81,13 @@ func (r *Call) TaskWarn(format string, a ...any) {
 	r.warnings++
 }
 
-// TaskLog is the file with the log of a task.
+// TaskLog returns the file with the log of a task.
 func (h *Node) TaskLog(upid string) string {
 	start := strings.Split(upid, ":")[4]
 	return h.Path("var/log/pve/tasks", start[len(start)-1:], upid)
 }
 
-// ProcessStart is the start time of a process in clock ticks since boot: field
+// ProcessStart returns the start time of a process in clock ticks since boot: field
 // 22 of its stat. With its pid it names a process for good.
 func ProcessStart(pid int) int64 {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -250,7 +250,7 @@ func (h *Node) TasksOf(vmid string, types ...string) ([]Task, error) {
 	return found, err
 }
 
-// TaskRuns says whether the process of a task is still there.
+// TaskRuns reports whether the process of a task is still there.
 func TaskRuns(upid string) bool {
 	pid, start := activeTask{upid: upid}.pid()
 	return start != 0 && ProcessStart(pid) == start

@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
-// VMEndpoints are the paths of the API below a node's VMs.
+// VMEndpoints returns the paths of the API below a node's VMs.
 func (r *VMs) VMEndpoints() []schema.Endpoint {
 	const vm = "nodes/{node}/qemu/{vmid}"
 	commands := r.Commands()
@@ -46,7 +46,7 @@ func (r *VMs) VMEndpoints() []schema.Endpoint {
 	return list
 }
 
-// GuestResource is the entry of a VM or container in cluster/resources.
+// GuestResource returns the entry of a VM or container in cluster/resources.
 func (r *VMs) GuestResource(id string, g node.ClusterGuest) map[string]any {
 	m := map[string]any{"id": g.Type + "/" + id, "node": g.Node, "type": g.Type, "vmid": schema.IntOr(id, 0), "status": "unknown"}
 	if g.Node != r.Config().NodeName || g.Type != "qemu" {
@@ -74,7 +74,7 @@ func (r *VMs) GuestResource(id string, g node.ClusterGuest) map[string]any {
 	return m
 }
 
-// setTask is qm set as a task, as POST does it.
+// setTask implements qm set as a task, as POST does it.
 func (r *VMs) setTask(p schema.Params) error {
 	if _, err := r.loadConfig(p["vmid"]); err != nil {
 		return err
@@ -91,7 +91,7 @@ func (r *VMs) apiGuests(p schema.Params) (any, error) {
 	return list, err
 }
 
-// Statuses are those of all VMs of the node; full asks QEMU.
+// Statuses returns the status of all VMs of the node. With full, it also queries QEMU.
 func (r *VMs) Statuses(full bool) ([]map[string]any, error) {
 	ids, err := r.Guests()
 	var list []map[string]any
@@ -184,8 +184,7 @@ func (r *VMs) apiSnapshots(p schema.Params) (any, error) {
 	return append(list, current), nil
 }
 
-// consoleTask is what stands behind a console on Proxmox's web page: a task that
-// runs for as long as somebody looks. Here it waits for a signal.
+// consoleTask simulates the task that runs while a console is open in Proxmox's web interface. It waits for a signal.
 func (r *VMs) consoleTask(typ, vmid string) error {
 	if _, err := r.loadConfig(vmid); err != nil {
 		return err

@@ -27,7 +27,7 @@ func (d drive) inBackup() bool {
 	return id != "" && !d.isCDROM() && d.opts["backup"] != "0"
 }
 
-// DumpToStorage is vzdump. The archive is the saved configuration, and the backup's folder is beside it.
+// DumpToStorage implements vzdump. The archive is the saved configuration, and the backup's folder is beside it.
 func (r *VMs) DumpToStorage(p schema.Params) error {
 	s, err := r.UsableStorage(cmp.Or(p["storage"], "local"))
 	if err != nil {
@@ -113,7 +113,7 @@ func (r *VMs) Dump(vmid, dir string) error {
 	})
 }
 
-// RestoreArchive is qmrestore.
+// RestoreArchive implements qmrestore.
 func (r *VMs) RestoreArchive(p schema.Params) error {
 	v, err := r.ExistingVolume(p["archive"])
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
-// clone is qm clone: full, or linked to a template's volumes.
+// clone implements qm clone: full, or linked to a template's volumes.
 func (r *VMs) clone(p schema.Params) error {
 	vmid, newid := p["vmid"], p["newid"]
 	if p["target"] == r.Config().NodeName || p["target"] == "localhost" {
@@ -315,7 +315,7 @@ func (r *VMs) cloneFull(d *drive, p schema.Params, m *createdVolumes) error {
 	return nil
 }
 
-// cloneLinked makes a volume that stands on a template's.
+// cloneLinked creates a volume that is backed by a template's volume.
 func (r *VMs) cloneLinked(d *drive, newid string, m *createdVolumes) error {
 	base, err := r.ExistingVolume(d.file)
 	if err != nil {
@@ -362,7 +362,7 @@ func (r *VMs) cloneLinked(d *drive, newid string, m *createdVolumes) error {
 	return disk.CopyTree(r.Path(base.Path()), r.Path(v.Path()))
 }
 
-// template is qm template: the VM's volumes become base volumes.
+// template implements qm template: the VM's volumes become base volumes.
 func (r *VMs) template(p schema.Params) error {
 	vmid := p["vmid"]
 	c, err := r.loadUnlocked(vmid)

@@ -24,12 +24,12 @@ import (
 // ciKeys are the settings that qm cloudinit pending compares.
 var ciKeys = strings.Fields("cicustom cipassword citype ciupgrade ciuser nameserver searchdomain sshkeys")
 
-// ciSetting says whether a change of key is one of the cloud-init volume.
+// ciSetting reports whether a change of key is one of the cloud-init volume.
 func ciSetting(key string) bool {
 	return slices.Contains([]string{"ipconfig", "net", "name"}, schema.BusOf(key)) || slices.Contains(ciKeys, key)
 }
 
-// cloudInitDrive is the VM's cloud-init drive, if it has one.
+// cloudInitDrive returns the VM's cloud-init drive, if it has one.
 func (c *conf) cloudInitDrive() (drive, bool) {
 	for _, d := range c.main.drives() {
 		if d.cloudInit() {
@@ -83,7 +83,7 @@ func (r *VMs) generateCloudInit(vmid string, s section, custom bool) (disk.Cloud
 	return ci, nil
 }
 
-// withHostDNS is a configuration with the host's DNS settings where it has none of its own:
+// withHostDNS returns a configuration with the host's DNS settings where it has none of its own:
 // they are part of the network configuration, and so of the instance-id.
 func (r *VMs) withHostDNS(s section) section {
 	text, err := os.ReadFile(r.Path("/etc/resolv.conf"))
@@ -283,7 +283,7 @@ func (c *conf) noteCloudInit(key, old, now string) {
 	}
 }
 
-// cloudInitDump is qm cloudinit dump.
+// cloudInitDump implements qm cloudinit dump.
 func (r *VMs) cloudInitDump(p schema.Params) error {
 	c, err := r.loadConfig(p["vmid"])
 	if err != nil {
@@ -297,7 +297,7 @@ func (r *VMs) cloudInitDump(p schema.Params) error {
 	return nil
 }
 
-// cloudInitUpdate is qm cloudinit update.
+// cloudInitUpdate implements qm cloudinit update.
 func (r *VMs) cloudInitUpdate(p schema.Params) error {
 	vmid := p["vmid"]
 	return r.WithLock(vmid, func() error {
@@ -312,7 +312,7 @@ func (r *VMs) cloudInitUpdate(p schema.Params) error {
 	})
 }
 
-// cloudInitPending is qm cloudinit pending.
+// cloudInitPending implements qm cloudinit pending.
 func (r *VMs) cloudInitPending(p schema.Params) error {
 	c, err := r.loadConfig(p["vmid"])
 	if err != nil {

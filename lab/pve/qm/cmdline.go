@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/storage"
 )
 
-// kvmArgs is the command line of a VM's kvm, as the real config_to_command
+// kvmArgs returns the command line of a VM's kvm, as the real config_to_command
 // makes it for the hardware that the lab knows. Paths are the host's.
 func (r *VMs) kvmArgs(vmid string, s section) ([]string, error) {
 	name := cmp.Or(s["name"], "vm"+vmid)
@@ -68,7 +68,7 @@ func (r *VMs) kvmArgs(vmid string, s section) ([]string, error) {
 	return append(args, strings.Fields(s["args"])...), nil
 }
 
-// memoryMiB is a VM's memory; 512 when it names none.
+// memoryMiB returns a VM's memory; 512 when it names none.
 func memoryMiB(s section) int64 {
 	got, _ := schema.ParseList("memory", "memory", s["memory"])
 	return schema.IntOr(got["current"], 512)
@@ -128,7 +128,7 @@ func agentEnabled(s section) bool {
 	return on
 }
 
-// driveArgs are the -blockdev and -device of each drive, and the throttle
+// driveArgs returns the -blockdev and -device of each drive, and the throttle
 // groups that come before.
 func (r *VMs) driveArgs(s section) (args, throttles []string, err error) {
 	boot := bootIndexes(s)
@@ -180,7 +180,7 @@ func (r *VMs) driveArgs(s section) (args, throttles []string, err error) {
 	return args, throttles, nil
 }
 
-// blockdevJSON is the JSON that PVE 9 gives QEMU for a drive.
+// blockdevJSON returns the JSON that PVE 9 gives QEMU for a drive.
 func blockdevJSON(d drive, v *storage.Volume) string {
 	ro := d.isCDROM()
 	node := fmt.Sprintf("%08x%023x", crc32.ChecksumIEEE([]byte(d.file)), crc32.ChecksumIEEE([]byte(d.key)))
@@ -202,7 +202,7 @@ func blockdevJSON(d drive, v *storage.Volume) string {
 	return string(data)
 }
 
-// bootIndexes are the places in the boot order, from 100 on.
+// bootIndexes returns the places in the boot order, from 100 on.
 func bootIndexes(s section) map[string]int {
 	places := map[string]int{}
 	order, _ := strings.CutPrefix(s["boot"], "order=")

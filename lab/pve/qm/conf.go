@@ -162,7 +162,7 @@ func (r *VMs) loadConfig(vmid string) (*conf, error) {
 	return parseConf(vmid, data), nil
 }
 
-// loadUnlocked is like load, but refuses a VM that has a lock in its configuration.
+// loadUnlocked is like loadConfig, but refuses a VM that has a lock in its configuration.
 func (r *VMs) loadUnlocked(vmid string) (*conf, error) {
 	c, err := r.loadConfig(vmid)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 
 func randomUUID() string { return uuid.NewString() }
 
-// create is qm create. It is not atomic: the configuration, with lock: create
+// create implements qm create. It is not atomic: the configuration, with lock: create
 // alone, is there before the disks are made.
 func (r *VMs) create(p schema.Params) error {
 	vmid := p["vmid"]
@@ -126,7 +126,7 @@ func (r *VMs) writeNewConfig(vmid string, p schema.Params, drives section) error
 	return r.storeConfig(vmid, c)
 }
 
-// qemuVersion is the QEMU that comes with the host's Proxmox.
+// qemuVersion returns the QEMU that comes with the host's Proxmox.
 func (r *VMs) qemuVersion() string {
 	if strings.HasPrefix(r.Config().PVEVersion, "8.") {
 		return "9.2.0"
@@ -134,7 +134,7 @@ func (r *VMs) qemuVersion() string {
 	return "10.0.2"
 }
 
-// storedValue is a setting's value as Proxmox keeps it.
+// storedValue returns a setting's value as Proxmox keeps it.
 func storedValue(key, value string) string {
 	switch key {
 	case "tags":

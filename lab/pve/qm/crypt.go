@@ -17,7 +17,7 @@ func randomSalt() string {
 	return string(b)
 }
 
-// cryptSHA256 is crypt(3) with $5$ and 5000 rounds: what cipassword becomes.
+// cryptSHA256 implements crypt(3) with $5$ and 5000 rounds: what cipassword becomes.
 // The algorithm is Ulrich Drepper's, "Unix crypt using SHA-256 and SHA-512".
 func cryptSHA256(password, salt string) string {
 	key := []byte(password)

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
-// destroy is qm destroy.
+// destroy implements qm destroy.
 func (r *VMs) destroy(p schema.Params) error {
 	vmid := p["vmid"]
 	if err := r.checkDestroy(vmid, p); err != nil {
@@ -20,8 +20,7 @@ func (r *VMs) destroy(p schema.Params) error {
 	return r.runLockedTask("qmdestroy", vmid, func(t *VMs) error { return t.destroyLocked(vmid, p) })
 }
 
-// checkDestroy is what speaks against a destroy; it is looked at before the task and
-// again under the VM's lock.
+// checkDestroy returns the error that forbids a destroy. It runs before the task, and again under the VM's lock.
 func (r *VMs) checkDestroy(vmid string, p schema.Params) error {
 	c, err := r.loadConfig(vmid)
 	if err != nil {
@@ -107,7 +106,7 @@ func (r *VMs) checkClones(c *conf) error {
 	return nil
 }
 
-// volumes are the volumes a configuration names, snapshots' and unused ones
+// volumes returns the volumes a configuration names, snapshots' and unused ones
 // too, each once.
 func (c *conf) volumes() []string {
 	var list []string

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/storage"
 )
 
-// resize is qm disk resize. Whatever goes wrong in its task, the program's
+// resize implements qm disk resize. Whatever goes wrong in its task, the program's
 // exit code is 0: CLI/qm.pm does not look at it.
 func (r *VMs) resize(p schema.Params) error {
 	if err := r.resizeTask(p); err != nil {
@@ -96,7 +96,7 @@ func (r *VMs) growVolume(vmid string, d drive, v *storage.Volume, want int64) er
 	return nil
 }
 
-// importDisk is qm disk import. It is no task; the volume lands on unusedN.
+// importDisk implements qm disk import. It is no task; the volume lands on unusedN.
 func (r *VMs) importDisk(p schema.Params) error {
 	vmid, src := p["vmid"], p["source"]
 	if st, err := os.Stat(r.hostFile(src)); err != nil {
@@ -116,7 +116,7 @@ func (r *VMs) importDisk(p schema.Params) error {
 	return r.WithLock(vmid, func() error { return r.importLocked(vmid, p) })
 }
 
-// hostFile is where a file named on the command line lies: a relative one is
+// hostFile returns where a file named on the command line is: a relative one is
 // beside where the program was started.
 func (r *VMs) hostFile(name string) string {
 	if strings.HasPrefix(name, "/") {
@@ -159,7 +159,7 @@ func (r *VMs) importLocked(vmid string, p schema.Params) error {
 	return r.storeConfig(vmid, c)
 }
 
-// unlink is qm disk unlink, which is a qm set --delete.
+// unlink implements qm disk unlink, which is a qm set --delete.
 func (r *VMs) unlink(p schema.Params) error {
 	if p["idlist"] == "" {
 		return fail.BadParam(2, "idlist", "property is missing and it is not optional")
@@ -171,7 +171,7 @@ func (r *VMs) unlink(p schema.Params) error {
 	return r.set(q)
 }
 
-// rescan is qm disk rescan: it corrects sizes and lists what no configuration
+// rescan implements qm disk rescan: it corrects sizes and lists what no configuration
 // names as unusedN.
 func (r *VMs) rescan(p schema.Params) error {
 	r.Printf("rescan volumes...\n")

@@ -47,7 +47,7 @@ func (r *VMs) withAgent(vmid, command string, arguments any) (any, error) {
 	return v, nil
 }
 
-// guestCmd is qm guest cmd, and qm agent.
+// guestCmd implements qm guest cmd, and qm agent.
 func (r *VMs) guestCmd(p schema.Params) error {
 	v, err := r.withAgent(p["vmid"], "guest-"+p["command"], nil)
 	if err != nil {
@@ -61,7 +61,7 @@ func (r *VMs) guestCmd(p schema.Params) error {
 	return nil
 }
 
-// guestExec is qm guest exec. The guest command's exit code is in the output;
+// guestExec implements qm guest exec. The guest command's exit code is in the output;
 // the program's own is 0.
 func (r *VMs) guestExec(p schema.Params) error {
 	argv := strings.Split(p["extra-args"], "\x00")
@@ -135,7 +135,7 @@ func (r *VMs) execStatus(vmid string, pid any) (map[string]any, error) {
 	return out, nil
 }
 
-// guestExecStatus is qm guest exec-status.
+// guestExecStatus implements qm guest exec-status.
 func (r *VMs) guestExecStatus(p schema.Params) error {
 	out, err := r.execStatus(p["vmid"], schema.IntOr(p["pid"], 0))
 	if err != nil {
@@ -145,7 +145,7 @@ func (r *VMs) guestExecStatus(p schema.Params) error {
 	return nil
 }
 
-// guestPasswd is qm guest passwd.
+// guestPasswd implements qm guest passwd.
 func (r *VMs) guestPasswd(p schema.Params) error {
 	_, err := r.withAgent(p["vmid"], "guest-set-user-password", map[string]any{
 		"username": p["username"], "password": base64.StdEncoding.EncodeToString([]byte(p["password"])), "crypted": p.On("crypted"),
@@ -191,7 +191,7 @@ func (r *VMs) apiFileWrite(p schema.Params) (any, error) {
 	return nil, err
 }
 
-// sendKey is qm sendkey.
+// sendKey implements qm sendkey.
 func (r *VMs) sendKey(p schema.Params) error {
 	vmid := p["vmid"]
 	if _, err := r.loadConfig(vmid); err != nil {
@@ -212,7 +212,7 @@ func (r *VMs) sendKey(p schema.Params) error {
 	return nil
 }
 
-// hmp is qm monitor: lines of standard input go to QEMU's human monitor.
+// hmp implements qm monitor: lines of standard input go to QEMU's human monitor.
 func (r *VMs) hmp(p schema.Params) error {
 	vmid := p["vmid"]
 	if _, err := r.loadConfig(vmid); err != nil {
@@ -248,7 +248,7 @@ func (r *VMs) hmp(p schema.Params) error {
 	return nil
 }
 
-// terminal is qm terminal, as far as it can be refused.
+// terminal implements qm terminal, as far as it can be refused.
 func (r *VMs) terminal(p schema.Params) error {
 	if _, err := r.loadConfig(p["vmid"]); err != nil {
 		return err
@@ -259,7 +259,7 @@ func (r *VMs) terminal(p schema.Params) error {
 	return fail.NotSimulated("serial terminals")
 }
 
-// vncProxy is qm vncproxy, which needs a ticket in the environment.
+// vncProxy implements qm vncproxy, which needs a ticket in the environment.
 func (r *VMs) vncProxy(p schema.Params) error {
 	if _, err := r.loadConfig(p["vmid"]); err != nil {
 		return err

@@ -72,7 +72,7 @@ func (r *VMs) hotplug(vmid string, c *conf, p schema.Params) error {
 	return nil
 }
 
-// hotFeature says whether a VM takes changes of a kind (network, disk, usb, cpu, memory,
+// hotFeature reports whether a VM takes changes of a kind (network, disk, usb, cpu, memory,
 // cloudinit) while it runs.
 func (c *conf) hotFeature(kind string) bool {
 	features := cmp.Or(c.main["hotplug"], "1")
@@ -82,7 +82,7 @@ func (c *conf) hotFeature(kind string) bool {
 	return slices.Contains(schema.SplitList(features), kind)
 }
 
-// hotUSB says whether USB devices can be plugged: QEMU and the guest must support it.
+// hotUSB reports whether USB devices can be plugged: QEMU and the guest must support it.
 func (c *conf) hotUSB() bool {
 	os := c.main["ostype"]
 	return c.hotFeature("usb") && (os == "l26" || slices.Contains([]string{"win8", "win10", "win11"}, os))
@@ -92,7 +92,7 @@ func atOnce(opt string) bool {
 	return slices.Contains(immediate, opt) || slices.Contains(ciKeys, opt) || schema.BusOf(opt) == "ipconfig"
 }
 
-// needsRestart says whether a value of the setting hotplug is about CPUs or memory: a
+// needsRestart reports whether a value of the setting hotplug is about CPUs or memory: a
 // running VM neither gets nor loses that feature.
 func needsRestart(hotplug string) bool {
 	return strings.Contains(hotplug, "cpu") || strings.Contains(hotplug, "memory")
@@ -147,7 +147,7 @@ func (r *VMs) hotSet(vmid string, c *conf, opt, value string) (done bool, err er
 	return false, nil
 }
 
-// sameAgent says whether two values of agent differ at most in what is no matter of QEMU.
+// sameAgent reports whether two values of agent differ only in options that do not affect QEMU.
 func sameAgent(old, now string) bool {
 	a, _ := schema.ParseList("agent", "agent", old)
 	b, _ := schema.ParseList("agent", "agent", now)

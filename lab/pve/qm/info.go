@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
-// list is qm list.
+// list implements qm list.
 func (r *VMs) list(schema.Params) error {
 	ids, err := r.Guests()
 	if err != nil || len(ids) == 0 {
@@ -42,7 +42,7 @@ func pidOf(s map[string]any) int {
 	return pid
 }
 
-// vmStatus is what PVE::QemuServer's vmstatus gives; full asks QEMU.
+// vmStatus returns what PVE::QemuServer's vmstatus gives; full asks QEMU.
 func (r *VMs) vmStatus(vmid string, c *conf, full bool) map[string]any {
 	m := c.main
 	name := cmp.Or(m["name"], "VM "+vmid)
@@ -94,7 +94,7 @@ func (r *VMs) vmStatus(vmid string, c *conf, full bool) map[string]any {
 	return s
 }
 
-// processAge is how long a process runs, in seconds.
+// processAge returns how long a process runs, in seconds.
 func (r *VMs) processAge(pid int) int {
 	info, err := os.Stat(fmt.Sprintf("/proc/%d", pid))
 	if err != nil {
@@ -103,7 +103,7 @@ func (r *VMs) processAge(pid int) int {
 	return max(int(r.Now().Sub(info.ModTime()).Seconds()), 0)
 }
 
-// bootDiskSize is the size of the first disk of the boot order, from the
+// bootDiskSize returns the size of the first disk of the boot order, from the
 // configuration.
 func (r *VMs) bootDiskSize(s section) int64 {
 	order, _ := strings.CutPrefix(s["boot"], "order=")
@@ -120,7 +120,7 @@ func (r *VMs) bootDiskSize(s section) int64 {
 	return 0
 }
 
-// status is qm status.
+// status implements qm status.
 func (r *VMs) status(p schema.Params) error {
 	vmid := p["vmid"]
 	c, err := r.loadConfig(vmid)
@@ -157,7 +157,7 @@ func statusText(s map[string]any, depth int) string {
 	return b.String()
 }
 
-// apiView is a configuration as the API gives it: pending values in force unless
+// apiView returns a configuration as the API gives it: pending values in force unless
 // current.
 func (c *conf) apiView(current bool) section {
 	s := maps.Clone(c.main)
@@ -173,7 +173,7 @@ func (c *conf) apiView(current bool) section {
 	return s
 }
 
-// config is qm config.
+// config implements qm config.
 func (r *VMs) config(p schema.Params) error {
 	c, err := r.loadConfig(p["vmid"])
 	if err != nil {
@@ -200,7 +200,7 @@ func (r *VMs) config(p schema.Params) error {
 	return nil
 }
 
-// pending is qm pending.
+// pending implements qm pending.
 func (r *VMs) pending(p schema.Params) error {
 	c, err := r.loadConfig(p["vmid"])
 	if err != nil {
@@ -238,7 +238,7 @@ func (r *VMs) pending(p schema.Params) error {
 	return nil
 }
 
-// unlock is qm unlock.
+// unlock implements qm unlock.
 func (r *VMs) unlock(p schema.Params) error {
 	vmid := p["vmid"]
 	if _, err := r.loadConfig(vmid); err != nil {
@@ -258,7 +258,7 @@ func (r *VMs) unlock(p schema.Params) error {
 	})
 }
 
-// showcmd is qm showcmd.
+// showcmd implements qm showcmd.
 func (r *VMs) showcmd(p schema.Params) error {
 	c, err := r.loadConfig(p["vmid"])
 	if err != nil {

@@ -231,7 +231,7 @@ func (r *VMs) allocDisk(vmid string, d *drive, m *createdVolumes) error {
 	return nil
 }
 
-// stateSize is the fixed size of an EFI or TPM disk, which ignores what was
+// stateSize returns the fixed size of an EFI or TPM disk, which ignores what was
 // asked for; block storages round it up.
 func stateSize(d *drive, s *storage.Storage) int64 {
 	size := int64(128 << 10)
@@ -320,7 +320,7 @@ func (r *VMs) attachVolume(d *drive) error {
 	return nil
 }
 
-// bootDefault is the boot order of a VM that names none: its first disk, its
+// bootDefault returns the boot order of a VM that names none: its first disk, its
 // first CD-ROM, its first NIC.
 func bootDefault(s section) string {
 	var order []string

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/storage"
 )
 
-// migrate is qm migrate. The guest of a running VM starts again on the other node, where the real
+// migrate implements qm migrate. The guest of a running VM starts again on the other node, where the real
 // one goes on: a process cannot move.
 func (r *VMs) migrate(p schema.Params) error {
 	vmid, target := p["vmid"], p["target"]
@@ -62,7 +62,7 @@ func (r *VMs) migrate(p schema.Params) error {
 	})
 }
 
-// NodeNamed is another node of the lab.
+// NodeNamed returns another node of the lab.
 func (r *VMs) NodeNamed(name string) (*node.Node, error) {
 	hosts, err := filepath.Glob(filepath.Join(r.Config().LabDir, "hosts", "*"))
 	if err != nil {

@@ -74,7 +74,7 @@ func (m *migration) checkDevices(s section) error {
 	return nil
 }
 
-// hasMapping says whether a resource mapping has an entry for this node.
+// hasMapping reports whether a resource mapping has an entry for this node.
 func (r *VMs) hasMapping(file, name string) bool {
 	text, _ := os.ReadFile(r.Path("etc/pve/mapping", file))
 	entry := fmt.Sprintf(`(?m)^%s\n(\t.*\n)*?\tmap (.*,)?node=%s(,|$)`, regexp.QuoteMeta(name), regexp.QuoteMeta(r.Config().NodeName))

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/storage"
 )
 
-// move is qm disk move: to another storage or format, or to another VM.
+// move implements qm disk move: to another storage or format, or to another VM.
 func (r *VMs) move(p schema.Params) error {
 	switch {
 	case p["target-vmid"] != "" && p["storage"] != "":
@@ -116,7 +116,7 @@ func (r *VMs) reassignVolume(p schema.Params) error {
 	})
 }
 
-// targetKey is the slot a reassigned disk gets: its own unless another is named.
+// targetKey returns the slot a reassigned disk gets: its own unless another is named.
 func targetKey(p schema.Params) string { return cmp.Or(p["target-disk"], p["disk"]) }
 
 func (r *VMs) checkReassign(p schema.Params) (src, dst *conf, err error) {

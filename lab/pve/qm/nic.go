@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
-// randomMAC is an address with Proxmox's own prefix, the default since PVE 8.
+// randomMAC returns an address with Proxmox's own prefix, the default since PVE 8.
 func randomMAC() string {
 	var b [3]byte
 	_, _ = rand.Read(b[:])
@@ -51,7 +51,7 @@ func (r *VMs) netArgs(vmid string, s section) (args []string) {
 	return args
 }
 
-// nicMTU is the MTU a NIC gets: its own, or its bridge's.
+// nicMTU returns the MTU a NIC gets: its own, or its bridge's.
 func (r *VMs) nicMTU(nic map[string]string) int {
 	if m := schema.IntOr(nic["mtu"], 0); m > 1 {
 		return int(m)
@@ -59,7 +59,7 @@ func (r *VMs) nicMTU(nic map[string]string) int {
 	return r.BridgeMTU(nic["bridge"])
 }
 
-// giveMACs completes the NICs of p: a missing address is made up.
+// assignMACs generates a MAC for each NIC of p that has none.
 func (r *VMs) giveMACs(p schema.Params) {
 	for key, value := range p {
 		if schema.BusOf(key) != "net" {
@@ -111,7 +111,7 @@ func parseNIC(value string) map[string]string {
 	return nic
 }
 
-// formatNet is how Proxmox writes a NIC: model and address first, the rest by name.
+// formatNet returns how Proxmox writes a NIC: model and address first, the rest by name.
 func formatNet(p map[string]string) string {
 	parts := []string{p["model"] + "=" + strings.ToUpper(p["macaddr"])}
 	for _, k := range slices.Sorted(maps.Keys(p)) {

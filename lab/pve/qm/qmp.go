@@ -38,8 +38,7 @@ type qmpError struct {
 
 func (e *qmpError) Error() string { return e.Desc }
 
-// errMute says that a socket gave no greeting or no answer in time: its one
-// client is another, or the process is hung.
+// errNoAnswer means that a socket sent no greeting or answer in time: another client is connected, or the process hangs.
 var errMute = errors.New("no answer")
 
 // jsonConn is a QMP or guest-agent connection.
@@ -133,7 +132,7 @@ func (r *VMs) sendDeviceCommand(vmid, command string, arguments any) error {
 	return nil
 }
 
-// qmpStatus is QEMU's run state, or "running" when it does not answer in time,
+// qmpStatus returns QEMU's run state, or "running" when it does not answer in time,
 // as qm status says.
 func (r *VMs) qmpStatus(vmid string) string {
 	got, err := r.qmp(vmid, r.Limits().QMPStatus, "query-status", nil)
@@ -146,8 +145,7 @@ func (r *VMs) qmpStatus(vmid string) string {
 	return s.Status
 }
 
-// callGuestAgent sends one command to the guest agent. errMute means that no agent
-// answers.
+// callGuestAgent sends one command to the guest agent. It returns errNoAnswer if no agent answers.
 func (r *VMs) callGuestAgent(vmid string, limit time.Duration, command string, arguments any) (json.RawMessage, error) {
 	conn, err := dialSocket(r.RunFile(vmid, "qga"), limit)
 	if err != nil {

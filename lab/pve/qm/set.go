@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
-// set is qm set: PVE::API2::Qemu's update_vm_api.
+// set implements qm set: PVE::API2::Qemu's update_vm_api.
 func (r *VMs) set(p schema.Params) error {
 	vmid := p["vmid"]
 	options := maps.Clone(p)
@@ -299,7 +299,7 @@ func (r *VMs) keepOrFree(vmid string, c *conf, d drive, force bool) {
 	}
 }
 
-// usesVolume says whether a drive of the VM has the volume, also one that is pending.
+// usesVolume reports whether a drive of the VM has the volume, also one that is pending.
 func (c *conf) usesVolume(volid string) bool {
 	return slices.ContainsFunc(append(c.main.drives(), c.pending.drives()...), func(d drive) bool { return d.file == volid })
 }

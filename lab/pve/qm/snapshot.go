@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/storage"
 )
 
-// disksOf are the volumes of a VM that a snapshot holds.
+// disksOf returns the volumes of a VM that a snapshot holds.
 func (r *VMs) disksOf(s section) (disks []drive, volumes []*storage.Volume, err error) {
 	for _, d := range s.drives() {
 		if d.isCDROM() {
@@ -33,7 +33,7 @@ func (r *VMs) disksOf(s section) (disks []drive, volumes []*storage.Volume, err 
 	return disks, volumes, nil
 }
 
-// snapshot is qm snapshot.
+// snapshot implements qm snapshot.
 func (r *VMs) snapshot(p schema.Params) error {
 	vmid, name := p["vmid"], p["snapname"]
 	if name == "current" || name == "pending" {
@@ -151,7 +151,7 @@ func (r *VMs) saveState(vmid, name string, s, to section) error {
 	return nil
 }
 
-// delSnapshot is qm delsnapshot.
+// delSnapshot implements qm delsnapshot.
 func (r *VMs) delSnapshot(p schema.Params) error {
 	vmid, name := p["vmid"], p["snapname"]
 	if _, err := r.loadConfig(vmid); err != nil {
@@ -207,7 +207,7 @@ func (r *VMs) loadSnapshot(vmid, name string) (*conf, section, error) {
 	return c, c.snapshots[name], c.checkLock()
 }
 
-// rollback is qm rollback. It stops a running VM; a snapshot with memory
+// rollback implements qm rollback. It stops a running VM; a snapshot with memory
 // starts it.
 func (r *VMs) rollback(p schema.Params) error {
 	vmid, name := p["vmid"], p["snapname"]
@@ -276,7 +276,7 @@ func (r *VMs) migrationNotes(s section) {
 	}
 }
 
-// suspendToDisk is qm suspend --todisk 1.
+// suspendToDisk implements qm suspend --todisk 1.
 func (r *VMs) suspendToDisk(p schema.Params) error {
 	vmid := p["vmid"]
 	return r.runLockedTask("qmsuspend", vmid, func(t *VMs) error {
@@ -332,7 +332,7 @@ func (r *VMs) resumeSuspended(vmid string, c *conf) error {
 	return nil
 }
 
-// listSnapshots is qm listsnapshot: the tree, then the present state.
+// listSnapshots implements qm listsnapshot: the tree, then the present state.
 func (r *VMs) listSnapshots(p schema.Params) error {
 	c, err := r.loadConfig(p["vmid"])
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
-// start is qm start.
+// start implements qm start.
 func (r *VMs) start(p schema.Params) error {
 	vmid := p["vmid"]
 	if !r.InTask {
@@ -138,8 +138,8 @@ func (r *VMs) boot(vmid string, s section) error {
 	return r.runHookscript(vmid, s["hookscript"], "post-start")
 }
 
-// kvmRefusal is what QEMU or the network script would say against the VM: the
-// simulated kvm has no hardware to try it on.
+// whyKVMFails returns the error text that QEMU or the network script would print for the VM. The simulated kvm cannot find
+// these errors, because it has no hardware.
 func (r *VMs) kvmRefusal(vmid string, s section) string {
 	if memoryMiB(s)<<20 > r.Config().MemoryBytes {
 		return "kvm: cannot set up guest memory 'pc.ram': Cannot allocate memory"
@@ -161,8 +161,8 @@ func (r *VMs) kvmRefusal(vmid string, s section) string {
 	return ""
 }
 
-// inScope is what a command is put behind that shall run in the VM's scope, which has the
-// properties that the real qm gives it. systemd-run becomes the command.
+// inScope returns the systemd-run prefix that runs a command in the VM's scope, with the properties that the real qm sets.
+// systemd-run execs the command.
 func inScope(vmid string) []string {
 	return []string{"systemd-run", "--quiet", "--scope", "--collect", "--slice=qemu", "--unit=" + vmid,
 		"-p", "KillMode=process", "-p", "SendSIGKILL=no", "-p", "TimeoutStopSec=infinity", "--"}

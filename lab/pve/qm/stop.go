@@ -16,7 +16,7 @@ import (
 // pollStopped is how often a program checks whether a guest has ended.
 const pollStopped = 20 * time.Millisecond
 
-// stopOptions say how a VM is ended.
+// stopOptions say how a VM is stopped.
 type stopOptions struct {
 	shutdown  bool // ask the guest, else end QEMU
 	force     bool // kill when it does not end
@@ -25,7 +25,7 @@ type stopOptions struct {
 	timeout   time.Duration
 }
 
-// stop is qm stop.
+// stop implements qm stop.
 func (r *VMs) stop(p schema.Params) error {
 	vmid := p["vmid"]
 	o := stopOptions{skiplock: p.On("skiplock"), force: true, timeout: seconds(p["timeout"], 60*time.Second)}
@@ -110,7 +110,7 @@ func (r *VMs) askToEnd(vmid string, c *conf, o stopOptions) error {
 	return err
 }
 
-// waitEnd waits until a kvm has ended, at most limit.
+// waitForExit waits until a kvm process has exited, for at most limit.
 func (r *VMs) waitEnd(pid int, vmid string, limit time.Duration) error {
 	start := r.Now()
 	for r.IsKVM(pid, vmid) && r.Now().Sub(start) < limit {
@@ -121,7 +121,7 @@ func (r *VMs) waitEnd(pid int, vmid string, limit time.Duration) error {
 	return r.Context().Err()
 }
 
-// killKVM ends a kvm that did not end by itself.
+// killKVM kills a kvm process that did not exit by itself.
 func (r *VMs) killKVM(pid int, vmid string, asked error) error {
 	what := "VM still running"
 	if asked != nil {
@@ -145,7 +145,7 @@ func (r *VMs) killKVM(pid int, vmid string, asked error) error {
 	return r.waitEnd(pid, vmid, 10*time.Second)
 }
 
-// shutdown is qm shutdown.
+// shutdown implements qm shutdown.
 func (r *VMs) shutdown(p schema.Params) error {
 	vmid := p["vmid"]
 	if _, err := r.loadConfig(vmid); err != nil {
@@ -163,7 +163,7 @@ func (r *VMs) shutdown(p schema.Params) error {
 	})
 }
 
-// reboot is qm reboot: a shutdown and a start, with pending changes applied.
+// reboot implements qm reboot: a shutdown and a start, with pending changes applied.
 func (r *VMs) reboot(p schema.Params) error {
 	vmid := p["vmid"]
 	if err := r.mustRun(vmid); err != nil {
@@ -211,7 +211,7 @@ func (r *VMs) runQMPTask(vmid, typ, command string, skiplock bool, allowed ...st
 	})
 }
 
-// reset is qm reset.
+// reset implements qm reset.
 func (r *VMs) reset(p schema.Params) error {
 	if err := r.mustRun(p["vmid"]); err != nil {
 		return err
@@ -219,7 +219,7 @@ func (r *VMs) reset(p schema.Params) error {
 	return r.runQMPTask(p["vmid"], "qmreset", "system_reset", p.On("skiplock"))
 }
 
-// suspend is qm suspend.
+// suspend implements qm suspend.
 func (r *VMs) suspend(p schema.Params) error {
 	vmid := p["vmid"]
 	if err := r.mustRun(vmid); err != nil {
@@ -231,7 +231,7 @@ func (r *VMs) suspend(p schema.Params) error {
 	return r.runQMPTask(vmid, "qmpause", "stop", p.On("skiplock"), "backup")
 }
 
-// resume is qm resume.
+// resume implements qm resume.
 func (r *VMs) resume(p schema.Params) error {
 	vmid := p["vmid"]
 	c, err := r.loadConfig(vmid)
@@ -247,7 +247,7 @@ func (r *VMs) resume(p schema.Params) error {
 	return r.runQMPTask(vmid, "qmresume", "cont", p.On("skiplock"), "backup")
 }
 
-// waitStopped is qm wait.
+// waitStopped implements qm wait.
 func (r *VMs) waitStopped(p schema.Params) error {
 	vmid := p["vmid"]
 	if _, err := r.loadConfig(vmid); err != nil {

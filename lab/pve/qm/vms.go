@@ -19,10 +19,10 @@ type VMs struct {
 	*storage.Storages
 }
 
-// New gives the VMs for a call.
+// New returns the VMs for a call.
 func New(c *node.Call) *VMs { return &VMs{storage.New(c)} }
 
-// Commands are those of qm that the lab simulates, by name.
+// Commands returns those of qm that the lab simulates, by name.
 func (r *VMs) Commands() map[string]func(schema.Params) error {
 	return map[string]func(schema.Params) error{
 		"create": r.create, "set": r.set, "config": r.config, "pending": r.pending, "destroy": r.destroy, "clone": r.clone, "template": r.template,
@@ -36,7 +36,7 @@ func (r *VMs) Commands() map[string]func(schema.Params) error {
 	}
 }
 
-// Verbs are the commands of qm, for checking the name of one.
+// Verbs returns the commands of qm, for checking the name of one.
 func Verbs() []string { return slices.Sorted(maps.Keys(New(nil).Commands())) }
 
 // runTask runs work as a task of a VM.

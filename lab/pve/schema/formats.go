@@ -27,7 +27,7 @@ func checkFormat(name, value string) string {
 	return ""
 }
 
-// regexpFormat is a format that one expression tells. A %s in the text is the value.
+// regexpFormat returns a format that one expression tells. A %s in the text is the value.
 func regexpFormat(expression, why string) func(string) string {
 	re := regexp.MustCompile(expression)
 	return func(v string) string {
@@ -38,7 +38,7 @@ func regexpFormat(expression, why string) func(string) string {
 	}
 }
 
-// predicateFormat is a format whose values ok recognises.
+// predicateFormat returns a format whose values ok recognises.
 func predicateFormat(ok func(string) bool, why string) func(string) string {
 	return func(v string) string {
 		if ok(v) {
@@ -64,7 +64,7 @@ var (
 	portal       = regexp.MustCompile(`^(.+?)(:\d+)?$`)
 )
 
-// formats are Proxmox's named formats, with what it says of a value that is not of them.
+// formats are Proxmox's named formats. Each returns Proxmox's error text for an invalid value.
 var formats = map[string]func(string) string{
 	"CIDR":                           predicateFormat(func(v string) bool { return isCIDR(v, isIPv4, 32) || isCIDR(v, isIPv6, 128) }, "value does not look like a valid CIDR network"),
 	"storage-pair":                   pairFault(storageFault),
@@ -120,7 +120,7 @@ func isPortal(v string) bool {
 	return isIPv6(v) || (m != nil && isAddress(strings.Trim(m[1], "[]")))
 }
 
-// isCIDR says whether v is an address with the length of its network's prefix, which
+// isCIDR reports whether v is an address with the length of its network's prefix, which
 // Proxmox wants to be 8 at least.
 func isCIDR(v string, family func(string) bool, most int) bool {
 	address, bits, _ := strings.Cut(v, "/")

@@ -10,7 +10,7 @@ import (
 // Params are the parameters of a call by name, without dashes.
 type Params map[string]string
 
-// On says whether a boolean parameter is set.
+// On reports whether a boolean parameter is set.
 func (p Params) On(key string) bool { b, _ := ParseBool(p[key]); return b }
 
 // Positional gives the positional parameters their names. An array takes what is left.
@@ -129,7 +129,7 @@ type Endpoint struct {
 	Run     func(Params) (any, error)
 }
 
-// Match compares the pattern with the elements of a path, and gives the values of its words in braces.
+// Match compares the pattern with the elements of a path, and returns the values of its words in braces.
 func (e Endpoint) Match(path []string) (Params, bool) {
 	pattern := strings.Split(e.Pattern, "/")
 	if last := len(pattern) - 1; pattern[last] == "{volume}" && len(path) > last {

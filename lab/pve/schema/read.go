@@ -16,17 +16,16 @@ var schemaText string
 // Schema holds the settings of one command or of one comma-separated value by name.
 type Schema map[string]Setting
 
-// schemaFile is schema.txt as it is read when the first command needs it: every simulated
-// program and process of the lab has it within.
+// schemaFile parses schema.txt on first use, because every simulated program and process of the lab embeds it.
 var schemaFile = sync.OnceValues(func() (map[string]Schema, map[string][]string) { return readSchemas(schemaText) })
 
-// Of is a section of schema.txt: "config", "command qm create", "format net".
+// Of returns a section of schema.txt: "config", "command qm create", "format net".
 func Of(section string) Schema {
 	sections, _ := schemaFile()
 	return sections[section]
 }
 
-// PositionalOf are the names of a command's positional parameters.
+// PositionalOf returns the names of a command's positional parameters.
 func PositionalOf(section string) []string {
 	_, args := schemaFile()
 	return args[section]
@@ -67,7 +66,7 @@ func readSchemas(text string) (sections map[string]Schema, args map[string][]str
 
 var numberRange = regexp.MustCompile(`^(.*)\[(\d+)-(\d+)\]$`)
 
-// expandNumberedName gives the names that NAME[0-3] stands for.
+// expandNumberedName returns the names that NAME[0-3] stands for.
 func expandNumberedName(name string) []string {
 	m := numberRange.FindStringSubmatch(name)
 	if m == nil {

@@ -31,7 +31,7 @@ type Setting struct {
 	alias, keyAlias string
 }
 
-// OneOf is an optional parameter that has one of some values.
+// OneOf returns an optional parameter that has one of some values.
 func OneOf(values string) Setting {
 	return Setting{Optional: true, values: strings.Fields(values)}
 }
@@ -64,7 +64,7 @@ func ParseBool(v string) (bool, bool) {
 	return false, false
 }
 
-// normalBool writes a boolean as it is stored; what is none stays.
+// normalBool returns a boolean in its stored form. Other values are unchanged.
 func normalBool(v string) string {
 	if b, ok := ParseBool(v); ok {
 		return map[bool]string{true: "1", false: "0"}[b]
@@ -72,7 +72,7 @@ func normalBool(v string) string {
 	return v
 }
 
-// check checks parameters as PVE::JSONSchema's check_object does, and gives the faults
+// check checks parameters as PVE::JSONSchema's check_object does, and returns the faults
 // by parameter. prefix stands before the names.
 func (s Schema) check(prefix string, p map[string]string) map[string]string {
 	faults := map[string]string{}
@@ -201,7 +201,7 @@ func ParseList(section, path, value string) (map[string]string, error) {
 	return got, errors.New("format error\n" + faultLines(faults))
 }
 
-// defaultKey is the part that a value without a name is for.
+// defaultKey returns the part that a value without a name is for.
 func (s Schema) defaultKey() string {
 	for key, set := range s {
 		if set.first {
@@ -236,7 +236,7 @@ func (s Schema) resolveAlias(part []string, got map[string]string) error {
 	return nil
 }
 
-// faultLines are faults as Proxmox prints them, one a line.
+// faultLines returns faults as Proxmox prints them, one a line.
 func faultLines(faults map[string]string) string {
 	var b strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(faults)) {
@@ -254,8 +254,7 @@ var (
 // storedOnly are settings that a configuration has and no command sets.
 var storedOnly = strings.Fields("parent snaptime vmstate snapstate meta digest runningmachine runningcpu running-nets-host-mtu added")
 
-// CheckStored says why a stored value is not taken, or "": PVE::QemuServer's check_type,
-// which is content with less than a command is.
+// CheckStored returns why a stored value is invalid, or "". It follows PVE::QemuServer's check_type, which is less strict than a command.
 func CheckStored(key, value string) string {
 	if slices.Contains(storedOnly, key) || UnusedKey.MatchString(key) {
 		return ""

@@ -18,7 +18,7 @@ func IntOr(v string, otherwise int64) int64 {
 	return otherwise
 }
 
-// ListSeparator says whether a character separates the words of a list.
+// ListSeparator reports whether a character separates the words of a list.
 func ListSeparator(r rune) bool { return r == ',' || r == ';' || r == ' ' || r == 0 }
 
 // EncodeText percent-encodes what PVE::Tools::encode_text does.
@@ -50,7 +50,7 @@ func DecodeText(s string) string {
 	return b.String()
 }
 
-// BusOf is the name of a numbered setting without its number.
+// BusOf returns the name of a numbered setting without its number.
 func BusOf(key string) string {
 	if m := numbering.FindStringSubmatch(key); m != nil {
 		return m[1]
@@ -58,7 +58,7 @@ func BusOf(key string) string {
 	return key
 }
 
-// SplitVolume gives storage and name of a volume ID, "" for none, cdrom and paths.
+// SplitVolume returns storage and name of a volume ID, "" for none, cdrom and paths.
 func SplitVolume(volid string) (store, name string) {
 	if m := volumeForm.FindStringSubmatch(volid); m != nil && !strings.HasPrefix(volid, "/") {
 		return m[1], m[2]
@@ -80,10 +80,10 @@ var DriveNames = func() []string {
 	return append(names, "efidisk0", "tpmstate0")
 }()
 
-// IsDrive says whether a setting is a drive.
+// IsDrive reports whether a setting is a drive.
 func IsDrive(key string) bool { return slices.Contains(DriveNames, key) }
 
-// FormatSize is the largest unit without a remainder.
+// FormatSize formats a size in the largest unit that leaves no remainder.
 func FormatSize(n int64) string {
 	for _, u := range []struct {
 		name string

@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
-// StorageEndpoints are the paths of the API about storages.
+// StorageEndpoints returns the paths of the API about storages.
 func (r *Storages) StorageEndpoints() []schema.Endpoint {
 	return []schema.Endpoint{
 		{Method: "get", Pattern: "storage", Run: r.apiStorages},
@@ -30,7 +30,7 @@ func fileDigest(path string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// StorageResource is the entry of a storage in cluster/resources.
+// StorageResource returns the entry of a storage in cluster/resources.
 func (r *Storages) StorageResource(s *Storage) map[string]any {
 	st := r.StatusOf(s)
 	status := "available"

@@ -9,7 +9,7 @@ import (
 // protectedSuffix names the file that marks an archive as protected.
 const protectedSuffix = ".protected"
 
-// extractConfig is pvesm extractconfig. The lab's archives contain only the configuration.
+// extractConfig implements pvesm extractconfig. The lab's archives contain only the configuration.
 func (r *Storages) extractConfig(p schema.Params) error {
 	v, err := r.ExistingVolume(p["volume"])
 	if err != nil {

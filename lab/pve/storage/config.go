@@ -52,7 +52,7 @@ func WriteConfig(h *node.Node) error {
 	return node.ReplaceFile(path, []byte(formatStorageCfg(list)), 0o640)
 }
 
-// newStorage is the section of storage.cfg for a storage that the lab gives to a host.
+// newStorage returns the section of storage.cfg for a storage that the lab gives to a host.
 func newStorage(s node.StorageConfig) *Storage {
 	st := &Storage{ID: s.Name, Type: s.Type}
 	switch s.Type {

@@ -30,12 +30,12 @@ func (s *Storage) thinPool() string { return s.get("vgname") + "/" + s.get("thin
 
 func (v *Volume) logicalVolumeName() string { return v.Store.get("vgname") + "/" + v.Name }
 
-// Tools are the programs of LVM, ZFS and QEMU that the lab simulates, by name.
+// Tools returns the programs of LVM, ZFS and QEMU that the lab simulates, by name.
 func (r *Storages) Tools() map[string]func([]string) error {
 	return map[string]func([]string) error{"lvs": r.lvs, "lvchange": r.lvchange, "zfs": r.zfs, "qemu-img": r.qemuImg}
 }
 
-// lvchange gives one volume its device, or takes it away.
+// lvchange activates or deactivates one volume.
 func (r *Storages) lvchange(args []string) error {
 	if len(args) == 0 {
 		return fail.NotSimulated("lvchange")
@@ -122,7 +122,7 @@ func (r *Storages) poolState(s *Storage) poolState {
 
 var thresholdLine = regexp.MustCompile(`(?m)^\s*thin_pool_autoextend_threshold ?= ?(\d+)`)
 
-// CheckPool fails as lvcreate does for a new volume in a thin pool that takes none.
+// CheckPool returns lvcreate's error if the thin pool cannot take a new volume.
 func (r *Storages) CheckPool(v *Volume) error {
 	s := v.Store
 	if s.Type != "lvmthin" {
@@ -221,7 +221,7 @@ func (r *Storages) activateLV(s *Storage, name string) {
 	}
 }
 
-// volumeFile is where a volume's bytes are, with or without a device.
+// volumeFile returns where a volume's bytes are, with or without a device.
 func (r *Storages) volumeFile(v *Volume) string {
 	inactive := r.Path(v.Store.baseDir(), inactiveFolder, v.Name)
 	if _, err := os.Stat(inactive); err == nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
-// PvesmCommands are those of pvesm that the lab simulates, by name.
+// PvesmCommands returns those of pvesm that the lab simulates, by name.
 func (r *Storages) PvesmCommands() map[string]func(schema.Params) error {
 	return map[string]func(schema.Params) error{
 		"status": r.pvesmStatus, "list": r.pvesmList, "alloc": r.pvesmAlloc, "free": r.pvesmFree, "path": r.pvesmPath,
@@ -34,7 +34,7 @@ type Status struct {
 	Usage
 }
 
-// StatusOf probes a storage; what is wrong with it is said on stderr.
+// StatusOf probes a storage, and prints any error to stderr.
 func (r *Storages) StatusOf(s *Storage) Status {
 	st := Status{Storage: s, enabled: !s.isDisabled() && s.OnNode(r.Config().NodeName)}
 	if !st.enabled {
@@ -51,7 +51,7 @@ func (r *Storages) StatusOf(s *Storage) Status {
 	return st
 }
 
-// pvesmStatus is pvesm status.
+// pvesmStatus implements pvesm status.
 func (r *Storages) pvesmStatus(p schema.Params) error {
 	list, err := r.StorageList()
 	if err != nil {
@@ -164,8 +164,8 @@ func (r *Storages) contents(s *Storage) ([]content, error) {
 	return list, nil
 }
 
-// belongsToVM says whether a list of one VM's content has the entry: its volumes and backups, and
-// whatever is nobody's but ISO files and container templates.
+// belongsToVM reports whether the list of one VM's content includes the entry. That list has the VM's volumes and backups,
+// and all content without an owner except ISO files and container templates.
 func (c content) belongsToVM(vmid string) bool {
 	switch c.Content {
 	case "images", "backup":
@@ -179,7 +179,7 @@ func (c content) matches(p schema.Params) bool {
 	return (p["content"] == "" || c.Content == p["content"]) && (p["vmid"] == "" || c.belongsToVM(p["vmid"]))
 }
 
-// pvesmList is pvesm list.
+// pvesmList implements pvesm list.
 func (r *Storages) pvesmList(p schema.Params) error {
 	s, err := r.UsableStorage(p["storage"])
 	if err != nil {
@@ -219,7 +219,7 @@ func (r *Storages) pvesmList(p schema.Params) error {
 
 var allocSize = regexp.MustCompile(`^\d+[MG]?$`)
 
-// pvesmAlloc is pvesm alloc. A size without unit is KiB.
+// pvesmAlloc implements pvesm alloc. A size without unit is KiB.
 func (r *Storages) pvesmAlloc(p schema.Params) error {
 	if !allocSize.MatchString(p["size"]) {
 		return fail.BadParam(2, "size", "value does not match the regex pattern")
@@ -242,7 +242,7 @@ func (r *Storages) pvesmAlloc(p schema.Params) error {
 	return nil
 }
 
-// pvesmFree is pvesm free: freeing what is not there succeeds, and a failure of its task has exit code 0.
+// pvesmFree implements pvesm free: freeing what is not there succeeds, and a failure of its task has exit code 0.
 func (r *Storages) pvesmFree(p schema.Params) error {
 	v, err := r.ParseVolume(p["volume"])
 	if err != nil {
@@ -266,7 +266,7 @@ func (r *Storages) pvesmFree(p schema.Params) error {
 	return nil
 }
 
-// pvesmPath is pvesm path. The volume need not exist, and is not activated.
+// pvesmPath implements pvesm path. The volume need not exist, and is not activated.
 func (r *Storages) pvesmPath(p schema.Params) error {
 	v, err := r.namedVolume(p["volume"])
 	if err != nil {
@@ -279,7 +279,7 @@ func (r *Storages) pvesmPath(p schema.Params) error {
 	return nil
 }
 
-// pvesmAdd is pvesm add.
+// pvesmAdd implements pvesm add.
 func (r *Storages) pvesmAdd(p schema.Params) error {
 	kind, ok := storageTypes[p["type"]]
 	if !ok {
@@ -313,7 +313,7 @@ func (r *Storages) pvesmAdd(p schema.Params) error {
 	})
 }
 
-// pvesmSet is pvesm set.
+// pvesmSet implements pvesm set.
 func (r *Storages) pvesmSet(p schema.Params) error {
 	return r.changeStorages(func(list []*Storage) ([]*Storage, error) {
 		i := slices.IndexFunc(list, func(s *Storage) bool { return s.ID == p["storage"] })
@@ -344,7 +344,7 @@ func (r *Storages) pvesmSet(p schema.Params) error {
 	})
 }
 
-// pvesmRemove is pvesm remove. Its volumes stay.
+// pvesmRemove implements pvesm remove. Its volumes stay.
 func (r *Storages) pvesmRemove(p schema.Params) error {
 	return r.changeStorages(func(list []*Storage) ([]*Storage, error) {
 		i := slices.IndexFunc(list, func(s *Storage) bool { return s.ID == p["storage"] })

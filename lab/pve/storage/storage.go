@@ -20,7 +20,7 @@ type Storages struct {
 	*node.Call
 }
 
-// New gives the storages for a call.
+// New returns the storages for a call.
 func New(c *node.Call) *Storages { return &Storages{c} }
 
 // Storage is one section of storage.cfg.
@@ -54,7 +54,7 @@ func (s *Storage) content() []string {
 	return strings.Fields(s.Kind().defaultContent)
 }
 
-// Holds says whether the storage is for a type of content.
+// Holds reports whether the storage is for a type of content.
 func (s *Storage) Holds(content string) bool { return slices.Contains(s.content(), content) }
 
 func (s *Storage) isDisabled() bool {
@@ -62,7 +62,7 @@ func (s *Storage) isDisabled() bool {
 	return ok && v != "0"
 }
 
-// OnNode says whether the storage exists on a node.
+// OnNode reports whether the storage exists on a node.
 func (s *Storage) OnNode(node string) bool {
 	nodes := s.get("nodes")
 	return nodes == "" || slices.Contains(strings.Split(nodes, ","), node)
@@ -87,7 +87,7 @@ func (r *Storages) FindStorage(id string) (*Storage, error) {
 	return nil, fail.With(255, "storage '%s' does not exist", id)
 }
 
-// EnabledStorage is a storage that the host is to have.
+// EnabledStorage returns a storage if it is enabled on this host.
 func (r *Storages) EnabledStorage(id string) (*Storage, error) {
 	s, err := r.FindStorage(id)
 	if err != nil {
@@ -102,7 +102,7 @@ func (r *Storages) EnabledStorage(id string) (*Storage, error) {
 	return s, nil
 }
 
-// UsableStorage is a storage that is enabled and there.
+// UsableStorage returns a storage if it is enabled and available.
 func (r *Storages) UsableStorage(id string) (*Storage, error) {
 	s, err := r.EnabledStorage(id)
 	if err != nil {
@@ -135,19 +135,19 @@ type Usage struct {
 	reserved    int64 // free, but not for volumes
 }
 
-// Free is the space that is left for volumes.
+// Free returns the space that is left for volumes.
 func (u Usage) Free() int64 { return max(u.Total-u.Used-u.reserved, 0) }
 
 // defaultTotal is the size of a storage that host.json does not know: one that
 // an administrator added.
 const defaultTotal = 100 << 30
 
-// isThick says whether a volume takes its whole size at once. On other storages it takes what is written.
+// isThick reports whether a volume takes its whole size at once. On other storages it takes what is written.
 func (s *Storage) isThick() bool {
 	return s.Type == "lvm" || (s.Type == "zfspool" && s.get("sparse") != "1")
 }
 
-// reservedBytes is what an empty volume takes on a thick storage.
+// reservedBytes returns what an empty volume takes on a thick storage.
 func (s *Storage) reservedBytes(size int64) int64 {
 	if s.Type == "zfspool" {
 		return zvolReservation(size)
@@ -188,7 +188,7 @@ func (r *Storages) usage(s *Storage) Usage {
 	return u
 }
 
-// RootUsage is that of the root file system, on which local lies.
+// RootUsage returns that of the root file system, on which local is.
 func (r *Storages) RootUsage() Usage {
 	s, err := r.FindStorage("local")
 	if err != nil {

@@ -19,9 +19,9 @@ import (
 type Type struct {
 	// files says that volumes are files below images/VMID, else they are devices.
 	files bool
-	// Called is the type in the message about a volume name that is none.
+	// NameInErrors is the type's name in the error about an invalid volume name.
 	Called string
-	// need are the settings that make the storage what it is.
+	// need lists the required settings.
 	need []string
 	// content is what it supports. defaultContent applies where storage.cfg names none.
 	content, defaultContent string
@@ -54,28 +54,28 @@ var storageTypes = map[string]Type{
 		can: map[string]string{"snapshot": "current", "clone": "base", "template": "current", "copy": "base current"}},
 }
 
-// Kind is what the plugin of the storage can do.
+// Kind returns what the plugin of the storage can do.
 func (s *Storage) Kind() Type { return storageTypes[s.Type] }
 
-// Files says whether the storage's volumes are files.
+// Files reports whether the storage's volumes are files.
 func (s *Storage) Files() bool { return s.Kind().files }
 
-// Shared says whether all nodes see the same volumes.
+// Shared reports whether all nodes see the same volumes.
 func (s *Storage) Shared() bool {
 	on, _ := schema.ParseBool(s.get("shared"))
 	return on || slices.Contains([]string{"nfs", "cifs", "zfs"}, s.Type)
 }
 
-// Base is the name of the volume that a linked clone stands on, or "".
+// Base returns the name of a linked clone's base volume, or "".
 func (v *Volume) Base() string { return v.base[strings.LastIndex(v.base, "/")+1:] }
 
-// Chained says whether snapshots are volumes that the present one stands on.
+// UsesVolumeChain reports whether snapshots are backing volumes of the current volume.
 func (s *Storage) Chained() bool {
 	on, _ := schema.ParseBool(s.get("snapshot-as-volume-chain"))
 	return on && s.Files()
 }
 
-// Has says whether the volume, or a snapshot of it, has a feature.
+// Has reports whether the volume, or a snapshot of it, has a feature.
 func (v *Volume) Has(feature string, ofSnapshot bool) bool {
 	state := "current"
 	switch {
@@ -88,7 +88,7 @@ func (v *Volume) Has(feature string, ofSnapshot bool) bool {
 	return slices.Contains(states, state) || slices.Contains(states, state+":"+v.Format)
 }
 
-// baseDir is the folder on the host that holds the storage's volumes.
+// baseDir returns the folder on the host that holds the storage's volumes.
 func (s *Storage) baseDir() string {
 	switch s.Type {
 	case "zfspool":
@@ -104,7 +104,7 @@ func (s *Storage) baseDir() string {
 	return filepath.Join("/mnt/pve", s.ID)
 }
 
-// mountpoint is what has to be mounted before the storage is there, or "".
+// mountpoint returns what has to be mounted before the storage is there, or "".
 func (s *Storage) mountpoint() string {
 	v := s.get("is_mountpoint")
 	if on, isBool := schema.ParseBool(v); isBool {
@@ -136,12 +136,12 @@ func (r *Storages) activate(s *Storage) error {
 	case s.Type == "zfspool" && !r.hasDevices(s):
 		return noPool(s)
 	case s.Type == "lvm" && !r.hasDevices(s):
-		return nil // vgscan finds no such group, and nobody looks at that
+		return nil // vgscan finds no such group, and Proxmox ignores that
 	}
 	return os.MkdirAll(r.Path(s.baseDir()), 0o755)
 }
 
-// hasDevices says whether the host has the pool or volume group that a storage names.
+// hasDevices reports whether the host has the pool or volume group that a storage names.
 func (r *Storages) hasDevices(s *Storage) bool {
 	return !slices.Contains(r.Config().Faults.StorageOff, s.ID) && slices.ContainsFunc(r.Config().Storages, func(c node.StorageConfig) bool {
 		return c.Pool == s.get("pool") && c.VG == s.get("vgname") && (s.get("thinpool") == "" || c.ThinPool == s.get("thinpool"))
@@ -183,8 +183,8 @@ func unreachableError(s *Storage) error {
 	return fail.With(255, "unable to activate storage '%s' - directory '%s' does not exist or is unreachable", s.ID, s.baseDir())
 }
 
-// Take moves a storage with all that is on it out of the host's root, or brings it back.
-// changed is false where that was done before.
+// SetOffline moves a storage and its volumes out of the host's root, or moves them back.
+// changed is false if the storage was already in that state.
 func (r *Storages) Take(id string, off bool) (changed bool, err error) {
 	s, err := r.FindStorage(id)
 	if err != nil {
@@ -210,7 +210,7 @@ func (r *Storages) Take(id string, off bool) (changed bool, err error) {
 	}
 
 	if off {
-		// First the note, so that no program makes the folder again while it is moved.
+		// Record the fault first, so that no program recreates the folder during the move.
 		if err := r.Update(func(c *node.Config) { c.Faults.StorageOff = append(c.Faults.StorageOff, id) }); err != nil {
 			return false, err
 		}

@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
-// VolumeSize is a volume's virtual size, 0 when it cannot be read.
+// VolumeSize returns a volume's virtual size, 0 when it cannot be read.
 func (r *Storages) VolumeSize(v *Volume) int64 {
 	_, size, err := disk.Info(r.volumeFile(v))
 	if err != nil {
@@ -28,7 +28,7 @@ func (r *Storages) VolumeSize(v *Volume) int64 {
 	return size
 }
 
-// allocatedBytes is what a file really takes, in bytes.
+// allocatedBytes returns what a file really takes, in bytes.
 func allocatedBytes(info fs.FileInfo) int64 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		return st.Blocks * 512
@@ -36,7 +36,7 @@ func allocatedBytes(info fs.FileInfo) int64 {
 	return info.Size()
 }
 
-// defaultFormat is what a storage makes when no format is asked for.
+// defaultFormat returns what a storage makes when no format is asked for.
 func (s *Storage) defaultFormat() string { return "raw" }
 
 // AllocVolume makes an empty volume. With name "" it takes the first free
@@ -167,7 +167,7 @@ func (r *Storages) Announce(s *Storage, v *Volume, size int64, backing string) {
 	}
 }
 
-// FreeVolumeName is the first vm-VMID-KIND-N that no volume of the storage has.
+// FreeVolumeName returns the first vm-VMID-KIND-N that no volume of the storage has.
 func (r *Storages) FreeVolumeName(s *Storage, vmid, kind string) string {
 	taken := map[string]bool{}
 	list, _ := r.GuestVolumes(s, vmid)
@@ -185,7 +185,7 @@ func (r *Storages) FreeVolumeName(s *Storage, vmid, kind string) string {
 	}
 }
 
-// RoundUp gives the next multiple of a number.
+// RoundUp returns the next multiple of a number.
 func RoundUp(n, to int64) int64 { return (n + to - 1) / to * to }
 
 // FreeVolume removes a volume. One that is not there is only a message.
@@ -235,7 +235,7 @@ func (r *Storages) freeLocked(v *Volume) error {
 	return err
 }
 
-// notFoundMessage is the storage's message for a volume that is not there.
+// notFoundMessage returns the storage's message for a volume that is not there.
 func (v *Volume) notFoundMessage() string {
 	switch v.Store.Kind().Called {
 	case "zfs":
@@ -246,7 +246,7 @@ func (v *Volume) notFoundMessage() string {
 	return fmt.Sprintf("disk image '%s' does not exist", v.Path())
 }
 
-// HasClones says whether a base volume has linked clones.
+// HasClones reports whether a base volume has linked clones.
 func (r *Storages) HasClones(base *Volume) (bool, error) {
 	list, err := r.GuestVolumes(base.Store, "")
 	if err != nil {
@@ -265,7 +265,7 @@ func (r *Storages) CopyInto(v *Volume, src, srcFormat string) error {
 	return r.CopyFile(v, r.Path(src), src, srcFormat)
 }
 
-// CopyFile does it from a file, which messages call src.
+// CopyFile is like CopyInto, but reads from file. Messages name it src.
 func (r *Storages) CopyFile(v *Volume, file, src, srcFormat string) error {
 	_, size, err := disk.Info(file)
 	if err != nil {

@@ -26,10 +26,10 @@ type Volume struct {
 	VMID    string // of its owner, for images
 	Name    string // file name, for images
 	Format  string
-	base    string // the volume a linked clone stands on
+	base    string // the base volume of a linked clone
 }
 
-// OnBase is a new name for the volume. A linked clone keeps the volume that it stands on.
+// OnBase returns a new name for the volume. A linked clone keeps its base volume in the name.
 func (v *Volume) OnBase(name string) string {
 	if v.base == "" {
 		return name
@@ -158,7 +158,7 @@ func (s *Storage) parseDevice(v *Volume) (*Volume, error) {
 	return v, nil
 }
 
-// Path is where the volume lies on the host.
+// Path returns where the volume is on the host.
 func (v *Volume) Path() string {
 	s := v.Store
 	switch {
@@ -170,7 +170,7 @@ func (v *Volume) Path() string {
 	return filepath.Join(s.contentDir(v.Content), v.Name)
 }
 
-// contentDir is where the storage keeps a type of content: content-dirs can name another.
+// contentDir returns where the storage keeps a type of content: content-dirs can name another.
 func (s *Storage) contentDir(content string) string {
 	for _, dir := range schema.SplitList(s.get("content-dirs")) {
 		if typ, path, _ := strings.Cut(dir, "="); typ == content {
@@ -199,7 +199,7 @@ func (r *Storages) GuestVolumes(s *Storage, vmid string) ([]*Volume, error) {
 			if e.IsDir() {
 				continue
 			}
-			// ZFS remembers what a clone stands on, LVM's names do not tell.
+			// With ZFS, a clone's name includes its base volume. With LVM it does not.
 			if b := disk.Backing(r.Path(s.baseDir(), e.Name())); b != "" && s.Kind().Called == "zfs" {
 				add(b + "/" + e.Name())
 			} else {
@@ -223,7 +223,7 @@ func (r *Storages) GuestVolumes(s *Storage, vmid string) ([]*Volume, error) {
 				continue
 			}
 			name := o.Name() + "/" + e.Name()
-			// A linked clone is named with the volume it stands on. A snapshot of btrfs names no base.
+			// A linked clone's name includes its base volume. A btrfs snapshot names no base.
 			backing := disk.Backing(r.Path(s.contentDir("images"), name))
 			if base, ok := strings.CutPrefix(backing, "../"); ok && s.Type != "btrfs" {
 				name = base + "/" + name

@@ -10,7 +10,7 @@ import (
 
 func (v *Volume) dataset() string { return v.Store.get("pool") + "/" + v.Name }
 
-// zvolReservation is what a zvol without sparse takes, on a pool of one disk.
+// zvolReservation returns what a zvol without sparse takes, on a pool of one disk.
 func zvolReservation(size int64) int64 { return size + size/64 + 2<<20 }
 
 // zfs knows the holds of snapshots. The lab has no snapshot of ZFS without one.

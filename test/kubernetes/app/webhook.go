@@ -11,7 +11,7 @@ import (
 
 const admitted = `{"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": {"uid": %q, "allowed": true, "warnings": ["reviewed"]}}`
 
-// serveWebhook is an admission webhook that allows everything, with the warning "reviewed".
+// serveWebhook serves an admission webhook that allows everything, with the warning "reviewed".
 func serveWebhook(ctx context.Context, address string) error {
 	server := &http.Server{Addr: address, Handler: http.HandlerFunc(admit)}
 	context.AfterFunc(ctx, func() { server.Close() })

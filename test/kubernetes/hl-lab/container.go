@@ -24,7 +24,7 @@ const systemPath = "PATH=/usr/sbin:/usr/bin:/sbin:/bin"
 // The exit codes with which systemd-nspawn and the lab's guest OS ask for a reboot.
 const nspawnReboots, guestReboots = 133, 42
 
-// runContainer is one boot of a VM. The kvm process sends the machine and the power button over descriptor 3, and
+// runContainer runs one boot of a VM. The kvm process sends the machine and the power button over descriptor 3, and
 // the guest agent's channel is descriptor 4.
 func runContainer() error {
 	syscall.CloseOnExec(3)

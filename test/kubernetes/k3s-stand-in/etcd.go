@@ -119,7 +119,7 @@ func addLearner(ctx context.Context, c config) (others []string, err error) {
 	})
 }
 
-// promoteLearners promotes every 15 s, as k3s's leader does, until ctx ends.
+// promoteLearners promotes every 15 s, as k3s's leader does, until ctx is done.
 func promoteLearners(ctx context.Context, etcd *etcdserver.EtcdServer) {
 	for pause(ctx, 15*time.Second) {
 		for _, m := range etcd.Cluster().Members() {

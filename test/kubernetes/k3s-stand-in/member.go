@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// member is a running server or agent. As in k3s, which is one process, the end of one part ends all of them.
+// nodeProcess is a running server or agent. As in k3s, which is one process, all parts stop when one part stops.
 type member struct {
 	config
 	ca    authority
