@@ -33,7 +33,7 @@ func TestAuditShowsEveryField(t *testing.T) {
 
 	clitest.Wants(t, r.Run("audit", "--by", "tv", "--since", "2026-02-01"), 0, "delete guest k3s-1, destroying", "refused", "it is the only server", "100 times", "create token for agent@pve9")
 
-	// All in 80 columns, with as much as there may be.
+	// The longest entry still fits in 80 columns.
 	for line := range strings.Lines(r.Run("audit", "--limit", "1").Out) {
 		if utf8.RuneCountInString(strings.TrimSuffix(line, "\n")) > 80 {
 			t.Errorf("%d columns: %s", utf8.RuneCountInString(line), line)

@@ -38,7 +38,7 @@ type createdBackupDoc struct {
 	Bytes    int64            `json:"bytes"`
 	Snapshot string           `json:"snapshot"`
 	Places   []backupPlaceDoc `json:"places"`
-	// Snapshots are all etcd snapshots in it, of which Snapshot is the first.
+	// Snapshots are all etcd snapshots in the backup. Snapshot is the first of them.
 	Snapshots []string `json:"snapshots"`
 }
 
@@ -119,7 +119,7 @@ func backupPlaceText(p *controllerv1.BackupStatus) string {
 	return "the " + problem.BackupPlaces[p.GetKind()]
 }
 
-// backupsText names the places with backups, for doctor.
+// backupsText names the backup destinations, for doctor.
 func backupsText(places []*controllerv1.BackupStatus) string {
 	if len(places) == 0 {
 		return ""
@@ -132,7 +132,7 @@ func backupsText(places []*controllerv1.BackupStatus) string {
 	return "etcd and homelab's own state, without volumes: " + strings.Join(names, ", ")
 }
 
-// backupsDoc holds the copies of backups in JSON, and the places that could not be listed.
+// backupsDoc holds the copies of backups in JSON, and the destinations that could not be listed.
 type backupsDoc struct {
 	Backups []backupCopyDoc `json:"backups"`
 	Unknown []unknownDoc    `json:"unknown"`

@@ -24,7 +24,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/textfile"
 )
 
-// backupOrigin is where a command finds backups: in the place that --from names, or else through a controller.
+// backupOrigin is where a command finds backups: in the destination that --from names, or else through a controller.
 type backupOrigin struct{ place, credentials string }
 
 func (o *backupOrigin) addFlags(c *cobra.Command) {
@@ -148,7 +148,7 @@ type verifiedBackupDoc struct {
 	Records       int     `json:"records"`
 	Snapshot      string  `json:"snapshot"`
 	SnapshotTaken *string `json:"snapshotTaken"`
-	// Specs are the names of all Specs; none if an older controller wrote it. Snapshots are all etcd snapshots.
+	// Specs are the names of all Specs; none if an older controller wrote the backup. Snapshots are all etcd snapshots.
 	Specs     []string `json:"specs"`
 	Snapshots []string `json:"snapshots"`
 }

@@ -237,8 +237,8 @@ func TestValidate(t *testing.T) {
 		t.Errorf("warnings = %+v, want one", doc.Warnings)
 	}
 
-	// Only the key file is missing: well with a warning, a fault for those who
-	// would send it. A key file beside the Spec is found from any folder.
+	// Only the key file is missing. That is a warning for validate, and an error for the commands that send the Spec.
+	// A key file beside the Spec is found from any folder.
 	spec(`sshKeys: [`, `sshKeys: [./id.pub, `)
 	clitest.Wants(t, r.Run("validate"), 0, "is valid", "warning: ", "./id.pub does not exist")
 	clitest.Wants(t, r.Run("apply", "--yes"), 1, "./id.pub does not exist", "1 error.")
@@ -248,12 +248,12 @@ func TestValidate(t *testing.T) {
 	clitest.Wants(t, r.Run("validate", "-f", r.Path("homelab.yaml")), 0, "is valid")
 }
 
-// utf16 is a text as Notepad saves it under "Unicode".
+// utf16 encodes a text as Notepad saves it under "Unicode".
 func utf16(text string) string {
 	return "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"
 }
 
-// The Spec, the key file that it names and hlctl's configuration are read as people save them.
+// The Spec, its key file and hlctl's configuration are read in the encodings that editors write.
 func TestFilesAreReadAsPeopleSaveThem(t *testing.T) {
 	r := newRig(t)
 	file := func(name string) string { return clitest.ReadFile(t, r.Path(name)) }
@@ -359,8 +359,7 @@ func TestEveryCommandHasHelpAndExamples(t *testing.T) {
 	walk(rootCommand(command.New(terminal.OpenTerminal(os.Stdin, os.Stdout, os.Stderr))))
 }
 
-// TestCommandsOfTheContract holds what scripts rely on: a command that is missing
-// here was removed or renamed.
+// Scripts rely on these commands. The test fails if a command was removed or renamed.
 func TestCommandsOfTheContract(t *testing.T) {
 	var got []string
 	var walk func(*cobra.Command)

@@ -169,8 +169,8 @@ func (c confirmer) confirmSpec(ctx context.Context, p *homelabv1.Plan) (string, 
 	return change.GetName(), err
 }
 
-// confirmRename asks whether a stored Spec gets a new name. No flag confirms that, because a copy of the file
-// looks the same. If nobody is asked, the controller refuses with the line that does.
+// confirmRename asks whether a stored Spec gets a new name. No flag confirms a rename, because a copy of the file
+// looks the same. If nobody is asked, the controller refuses, and its error names the line that confirms the rename.
 func (c confirmer) confirmRename(ctx context.Context, change *homelabv1.SpecChange) (bool, error) {
 	if !c.isInteractive() || c.options.newSpec != "" {
 		return false, nil

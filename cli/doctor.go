@@ -98,7 +98,7 @@ func runChecks(ctx context.Context, env *command.Env) ([]checkDoc, problem.List,
 	if err != nil {
 		return nil, nil, err
 	}
-	resp.Version = c.Program.GetVersion() // an older controller leaves it out
+	resp.Version = c.Program.GetVersion() // an older controller omits the version
 	known := problem.Of(resp, env.Now())
 	problems := slices.Concat(known, problem.OfClient(version.String(), resp.GetVersion()), problem.OfCopies(resp), problem.OfCoverage(resp), problem.OfRestores(resp, known))
 
@@ -153,7 +153,7 @@ func restoresText(resp *controllerv1.StatusResponse) string {
 	return strings.Join(texts, "; ")
 }
 
-// showChecks prints the checks that found nothing, and then each root with the name of its check.
+// showChecks prints the checks that found nothing, and then each root cause with the name of its check.
 func showChecks(term *terminal.Terminal, docs []checkDoc, problems problem.List) {
 	label := func(c problem.Check) string { return fmt.Sprintf("%-15s", c) }
 	for _, d := range docs {

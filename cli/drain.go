@@ -51,7 +51,7 @@ interrupted, run it again.` + operationExits,
 
 // showDrained tells the user that the host can be switched off, and how to continue afterwards.
 func showDrained(ctx context.Context, env *command.Env, host string) {
-	status, _ := env.Status(ctx, false, false) // without it, the advice is that for one Spec
+	status, _ := env.Status(ctx, false, false) // without a status, the advice assumes a single Spec
 	env.Printf("\nYou can switch off or reboot %s now.\n", host)
 	if status.GetSpecState().GetOneOfSeveral() {
 		env.Printf("To start the guests of all Specs again: hlctl hosts undrain %s\n", host)

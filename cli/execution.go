@@ -30,9 +30,9 @@ type execution struct {
 	guests     []*controllerv1.GuestStatus
 	start      time.Time
 	remarks    remarks
-	// carriesGoals is false for a controller that runs only one part for each request.
+	// carriesGoals is false for a controller that runs only one phase for each request.
 	carriesGoals bool
-	// ended is true once the runs of the plan have come to their end, with or without success.
+	// ended is true once the runs of the plan have finished, with or without success.
 	ended bool
 }
 

@@ -18,7 +18,7 @@ import (
 type goalController struct {
 	*clitest.Fake
 	second  *homelabv1.Plan
-	between func(ctx context.Context) error // runs between the parts; an error ends the goal
+	between func(ctx context.Context) error // runs between the phases; an error stops the goal
 	applies int
 	stopped string
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 )
 
-// update has the tests write their expected outputs again.
+// update makes the tests rewrite their golden files.
 var update = flag.Bool("update", false, "write the expected outputs again")
 
 func TestMain(m *testing.M) {
@@ -84,7 +84,7 @@ func TestGoldens(t *testing.T) {
 	}
 }
 
-// runAndRecord runs one command line and writes down what came of it.
+// runAndRecord runs one command line, and returns its output and exit code in the format of a golden file.
 func (r *rig) runAndRecord(line string) string {
 	line, input, asked := strings.Cut(line, " < ")
 	res := r.RunWith(r.T.Context(), strings.NewReader(input+"\n"), func(a *command.Env) { a.InIsTerm = asked }, strings.Fields(line)...)

@@ -2,7 +2,7 @@ package cli
 
 import "github.com/homeiac/homelab/cli/command"
 
-// guesses say what hlctl suggests for an unknown command. Commands that delete or revoke something are left out on
+// commandSuggestions lists what hlctl suggests for an unknown command. Commands that delete or revoke something are omitted on
 // purpose.
 var guesses = command.Suggestions{
 	Reading: []string{

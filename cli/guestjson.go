@@ -42,7 +42,7 @@ type guestDoc struct {
 	User        string                `json:"user"`
 	HostKeys    []string              `json:"hostKeys"`
 	Volumes     []persistentVolumeDoc `json:"volumes,omitempty"`
-	// Packages is missing until they were read.
+	// Packages is omitted until the guest's packages have been read.
 	Packages *show.PackagesDoc `json:"packages,omitempty"`
 }
 

@@ -20,7 +20,7 @@ import (
 
 const digest = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
 
-// storedImages are the images of a fleet: whole ones, an older one, and parts.
+// storedImages returns a status with complete images, an older image, and partial downloads.
 func storedImages() *controllerv1.StatusResponse {
 	s := mixedStatus()
 	image := func(name, host string) *controllerv1.ImageStatus {
@@ -57,7 +57,7 @@ func storedImages() *controllerv1.StatusResponse {
 	return s
 }
 
-// fetching is the plan of images that are fetched, of which one is made a template.
+// imageFetchPlan returns a plan that fetches images and makes a template from one of them.
 func imageFetchPlan() *homelabv1.Plan {
 	fetch := func(host, image string) *homelabv1.Step {
 		return step("fetch/"+host+"/"+image, host+" does not hold it yet")
@@ -75,7 +75,7 @@ func templateStep(host string, vmid int32) *homelabv1.Step {
 	return s
 }
 
-// prunePlan removes a template and two files, and leaves one alone.
+// prunePlan returns a plan that removes a template and two files, and skips another template.
 func prunePlan() *homelabv1.Plan {
 	template := step("prune/pve1/noble", "no disk stands on it")
 	file := step("prune/pve2/noble", "nobody is made of it")
@@ -93,7 +93,7 @@ func prunePlan() *homelabv1.Plan {
 	}
 }
 
-// clonePlan makes a guest from a template of its host.
+// clonePlan returns a plan that clones a guest from a template on its host.
 func clonePlan() *homelabv1.Plan {
 	p := &homelabv1.Plan{Digest: "cloning", Steps: []*homelabv1.Step{step("fetch/pve1/noble", "pve1 does not hold it yet"), templateStep("pve1", 9000)}}
 	for _, guest := range []string{"k3s-1", "k3s-2"} {
@@ -159,7 +159,7 @@ func TestPruneOfMoreThanWasShownIsNotConfirmed(t *testing.T) {
 	clitest.Wants(t, r.Run("images", "prune", "--yes"), 0, "image noble  removed on pve2")
 }
 
-// How far a transfer has come is told again every second; a log needs less.
+// A transfer reports its progress every second, which is too often for a log.
 func TestTransferProgressIsThrottledInALog(t *testing.T) {
 	var out clitest.Buffer
 	a := show.Printer{Terminal: &terminal.Terminal{Out: &out, Now: func() time.Time { return clitest.Noon }, Columns: 80, Format: "table"}}
@@ -196,8 +196,8 @@ func TestInterruptedFetchNamesTheImage(t *testing.T) {
 	}
 }
 
-// TestInterruptedPruneNamesTheRunningStep although another step of that image on that
-// host has ended: its file is gone at once, its template takes qm.
+// The running step is named although another step for the same image and host has finished. Deleting the file is immediate, but
+// deleting the template needs qm.
 func TestInterruptedPruneNamesTheRunningStep(t *testing.T) {
 	p := &homelabv1.Plan{Steps: []*homelabv1.Step{
 		{Id: "prune/pve1/noble@0123456789ab", Action: homelabv1.Action_ACTION_PRUNE, Host: "pve1", Image: "noble", ImageSha256: "0123456789ab", Storage: "local"},
@@ -221,8 +221,7 @@ func TestInterruptedPruneNamesTheRunningStep(t *testing.T) {
 	}
 }
 
-// TestFetchIsNotReportedAsBusyAfterTheWait: a plan without steps has the same digest
-// before and after the wait.
+// A plan without steps has the same digest before and after the wait.
 func TestFetchIsNotReportedAsBusyAfterTheWait(t *testing.T) {
 	r := newRig(t)
 	r.Planned = &homelabv1.Plan{Digest: "none", Notes: []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_BUSY, "", "pve1", "step fetch/pve1/noble is in flight")}}
@@ -232,8 +231,7 @@ func TestFetchIsNotReportedAsBusyAfterTheWait(t *testing.T) {
 	clitest.Lacks(t, got.Out, "busy", "skipped")
 }
 
-// TestImagesOfADegradedHostAreNotReportedAsAbsent: without /etc/pve it cannot tell what
-// storages it has.
+// Without /etc/pve, a host cannot list its storages.
 func TestImagesOfADegradedHostAreNotReportedAsAbsent(t *testing.T) {
 	r := newRig(t)
 	r.Fleet = &controllerv1.StatusResponse{Fleet: "homelab", Hosts: []*homelabv1.HostStatus{{Name: "pve1", State: homelabv1.HostState_HOST_STATE_DEGRADED}}}

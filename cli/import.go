@@ -132,7 +132,7 @@ func importVMs(env *command.Env, cmd *cobra.Command, do importOptions) error {
 	}
 	vms = slices.DeleteFunc(vms, func(vm importer.VM) bool { return file.GuestOf(vm) != "" && !fact.IsYes(vm.K3s.GetLooked()) })
 	if len(vms) == 0 && do.vmid != 0 {
-		_, _, err := importer.Choose(resp, file.Spec, do.vmid, do.host) // it names the entry
+		_, _, err := importer.Choose(resp, file.Spec, do.vmid, do.host) // the error names the entry
 		return err
 	}
 

@@ -32,7 +32,7 @@ type stoppableRun struct {
 	stream controllerv1.ControllerService_ApplyClient
 	out    *runOutput
 
-	attached context.Context // ends with SIGTERM, whose sender does not wait
+	attached context.Context // cancelled by SIGTERM, whose sender does not wait
 	detach   func()
 
 	interrupted bool

@@ -40,7 +40,7 @@ type retainedDiskDoc struct {
 	Until   *string `json:"until"`
 	// Held says why the disk does not expire.
 	Held string `json:"held,omitempty"`
-	// WaysOut is only in a status.
+	// Fixes is set only in a status.
 	WaysOut []fixDoc `json:"waysOut,omitempty"`
 }
 
@@ -62,7 +62,7 @@ func unknownJSON(notes []*homelabv1.Note) []unknownDoc {
 	return docs
 }
 
-// fixDoc is one way out in JSON. Each kind has only its own fields.
+// fixDoc is one fix in JSON. Each kind has only its own fields.
 type fixDoc struct {
 	Kind    string `json:"kind"`
 	Purpose string `json:"purpose"`

@@ -104,7 +104,7 @@ func clusterJSON(resp *controllerv1.StatusResponse) *clusterDoc {
 	return doc
 }
 
-// clusterNodesJSON lists the etcd members, and then the k3s agents, which have no id and no vote.
+// clusterNodesJSON lists the etcd members, and then the workers, which have no id and no vote.
 func clusterNodesJSON(resp *controllerv1.StatusResponse) []clusterNodeDoc {
 	docs := []clusterNodeDoc{}
 	for _, m := range resp.GetCluster().GetMembers() {

@@ -245,7 +245,7 @@ func nodeCells(n *homelabv1.Node, known bool) []terminal.Cell {
 	return []terminal.Cell{terminal.Plain(n.GetName()), ready, terminal.Plain(n.GetVersion()), terminal.Plain(nodeRole(n))}
 }
 
-// etcdCell returns a member's role and health in etcd.
+// etcdCell returns the role and health of an etcd member.
 func etcdCell(m *controllerv1.MemberStatus, expected bool) terminal.Cell {
 	switch e := m.GetMember(); {
 	case m == nil && expected:

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/cli/clitest"
 )
 
-// The cluster becomes a context of the person's own kubeconfig, once, and the others stay.
+// The cluster is added once as a context to the user's kubeconfig. The other contexts are unchanged.
 func TestKubeconfigIsMerged(t *testing.T) {
 	r := newRig(t)
 	file := filepath.Join(t.TempDir(), "kube", "config")
@@ -63,7 +63,7 @@ func TestMergeKeepsTheCredentialsOfAnotherCluster(t *testing.T) {
 	clitest.Contains(t, clitest.ReadFile(t, file), "current-context: homelab")
 }
 
-// What people type first works, or names what does.
+// A command that new users are likely to try either works, or suggests the right command.
 func TestCommonFirstGuessesWorkOrGetSuggestions(t *testing.T) {
 	r := newRig(t)
 	for line, want := range map[string]string{

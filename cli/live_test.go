@@ -20,8 +20,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// screen is as much of a terminal as hlctl needs: it moves the cursor up, clears
-// from there, and prints.
+// screen emulates the terminal features that hlctl needs: it moves the cursor up, clears from the cursor, and prints.
 type screen struct {
 	mu      sync.Mutex
 	lines   [][]rune
@@ -104,7 +103,7 @@ func (s *screen) String() string {
 	return strings.TrimRight(b.String(), "\n") + "\n"
 }
 
-// waitForText waits until the screen shows the text that often.
+// waitForText waits until the screen shows the text the given number of times.
 func (s *screen) waitForText(t *testing.T, what string, times int) {
 	t.Helper()
 	if !eventually(func() bool { return strings.Count(s.String(), what) >= times }) {
@@ -112,8 +111,7 @@ func (s *screen) waitForText(t *testing.T, what string, times int) {
 	}
 }
 
-// eventually waits, as a person does, until what is drawn by other goroutines is
-// there.
+// eventually polls until seen returns true, because other goroutines draw the screen.
 func eventually(seen func() bool) bool {
 	for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		if seen() {
@@ -123,7 +121,7 @@ func eventually(seen func() bool) bool {
 	return seen()
 }
 
-// terminal is hlctl on a terminal of the given size.
+// terminalSession is hlctl running on a terminal of a given size.
 type screenOf struct {
 	screen
 	keys *os.File
@@ -418,8 +416,7 @@ k3s-2  pve2  waiting    until 14:05: guest agent and SSH silent since 14:00 ...
 	}
 }
 
-// TestTerminalWithoutASizeGetsLines, as a serial line is: nothing of a picture would be
-// seen there, for as long as the run takes.
+// A serial console has no size. A live view would show nothing there during the whole run.
 func TestTerminalWithoutASizeGetsLines(t *testing.T) {
 	t.Setenv("TERM", "xterm")
 	for size, picture := range map[pty.Winsize]bool{{}: false, {Cols: 80}: false, {Cols: 80, Rows: 24}: true} {

@@ -1,6 +1,6 @@
 // This file exists only for controllers that do not carry goals (PlanResponse.carries_goals is unset). Such a
-// controller runs one plan for each request. So hlctl itself asks for the second part of a restore, a new cluster, a
-// rename and recreate --outdated, and that part does not run if hlctl ends before it.
+// controller runs one plan for each request. So hlctl itself asks for the second phase of a restore, a new cluster, a
+// rename and recreate --outdated, and that phase does not run if hlctl exits first.
 
 package cli
 
@@ -34,7 +34,7 @@ func (e *execution) chainRuns(ctx context.Context) error {
 	return next.confirmAndRun(ctx)
 }
 
-// chainClusterRuns runs the plan that ends the old cluster, and then apply. A restore asks a second time only if it
+// chainClusterRuns runs the plan that retires the old cluster, and then apply. A restore asks a second time only if it
 // does more than join the nodes.
 func (e *execution) chainClusterRuns(ctx context.Context, apply *request, o applyOptions) error {
 	if err := e.confirmAndRun(ctx); err != nil {

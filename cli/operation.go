@@ -85,7 +85,7 @@ func operationCommand(env *command.Env, kind controllerv1.OperationKind, text op
 		cmd.Flags().StringSliceVar(&op.Despite, "despite", nil, "recreate `GUEST` although homelab cannot mount one of its data disks again")
 		cmd.Args = func(cmd *cobra.Command, names []string) error {
 			if outdated && len(names) == 0 {
-				return nil // all of them
+				return nil // all guests
 			}
 			return args(cmd, names)
 		}

@@ -21,7 +21,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// lastPlanRequest is what the controller was asked last to plan.
+// lastPlanRequest returns the last plan request that the controller received.
 func (r *rig) lastPlanRequest() *controllerv1.PlanRequest {
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
@@ -105,7 +105,7 @@ func TestDrainSaysThatItsHostHasTheOnlyController(t *testing.T) {
 	clitest.Wants(t, r.Run("hosts", "drain", "pve2", "--yes"), 0, text)
 }
 
-// TestRetainedDiskIsShownWithItsCost in the plan that keeps it, in status, and when it comes back.
+// The disk is shown in the plan that retains it, in status, and in the plan that restores it.
 func TestRetainedDiskIsShownWithItsCost(t *testing.T) {
 	r := newRig(t)
 	kept := &homelabv1.KeptDisk{
@@ -197,7 +197,7 @@ func TestYesPlansAgainOnce(t *testing.T) {
 	clitest.Wants(t, r.Run("apply", "--yes"), 1, "the plan kept changing")
 }
 
-// A controller that begins what was not confirmed is left before it is shown.
+// If a controller starts a plan that was not confirmed, hlctl cancels the call before it shows the run.
 func TestRunThatDestroysMoreIsLeft(t *testing.T) {
 	r := newRig(t)
 	r.Planned, r.Drifts, r.Rash = oneHostOffPlan(), []*homelabv1.Plan{recreationPlan()}, true
@@ -205,7 +205,7 @@ func TestRunThatDestroysMoreIsLeft(t *testing.T) {
 	r.Hold = func(ctx context.Context, part *controllerv1.ApplyResponse) {
 		switch {
 		case part.GetPlan() != nil:
-			context.AfterFunc(ctx, func() { close(left) }) // maybe before any step is told
+			context.AfterFunc(ctx, func() { close(left) }) // possibly before the first event
 		case part.GetEvent().GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
 			<-ctx.Done()
 		}
@@ -416,7 +416,7 @@ func TestApplyWithNothingToDoSaysWhatIsLeftAsItIs(t *testing.T) {
 	r.Planned.Notes = append(r.Planned.Notes, unreachableNote("k3s-6", "pve6"))
 	clitest.Wants(t, r.Run("apply", "--yes"), 3, told+"k3s-6  skipped")
 
-	// Where there are steps the plan has said so already.
+	// A plan with steps has already shown its notes.
 	r.Planned = oneHostOffPlan()
 	r.Planned.Notes = append(r.Planned.Notes, note(homelabv1.NoteKind_NOTE_KIND_INFO, "k3s-2", "pve2", drift))
 	got := r.Run("apply", "--yes")

@@ -125,7 +125,7 @@ func listFlag(flag string, values []string) []string {
 	return []string{flag, strings.Join(values, ",")}
 }
 
-// hasWork reports whether a plan or one of its later parts does something.
+// hasWork reports whether a plan or one of its later phases does something.
 func hasWork(p *homelabv1.Plan) bool {
 	return len(p.GetSteps())+len(p.GetNext().GetPreview().GetSteps()) > 0 || p.GetForgetsCluster() || p.GetDrain() != nil
 }

@@ -21,15 +21,15 @@ type planDoc struct {
 	Decisions []decisionDoc `json:"decisions,omitempty"`
 	// ByName are the guests whose destruction must be confirmed by name.
 	ByName []string `json:"byName"`
-	// Spec is set if the fleet has several.
+	// Spec is set if the fleet has several Specs.
 	Spec string `json:"spec,omitempty"`
 	// SpecChange is set if the Spec differs from its stored version, or is new.
 	SpecChange *specChangeDoc `json:"specChange,omitempty"`
-	// Choices are the values that are chosen now for keys that a short Spec leaves open.
+	// Choices are the values that this plan assigns automatically to keys that a short Spec leaves open.
 	Choices []choiceDoc `json:"choices,omitempty"`
 	// Impacts say what each drain does to applications.
 	Impacts []show.ImpactDoc `json:"impacts,omitempty"`
-	// Next is what may follow under the same confirmation, such as the later parts of an update. It has no digest.
+	// Next is what may follow under the same confirmation, such as the later phases of an update. It has no digest.
 	Next *planDoc `json:"next,omitempty"`
 	// Recreates are the outdated guests that are recreated afterwards. Their steps are not known yet.
 	Recreates []string `json:"recreates,omitempty"`
@@ -54,7 +54,7 @@ type specChangeDoc struct {
 type settingDoc struct {
 	Key  string `json:"key"`
 	Text string `json:"text"`
-	// Asks is true if apply needs a confirmation for it.
+	// Asks is true if apply needs a confirmation for the setting.
 	Asks bool `json:"asks"`
 }
 
@@ -84,7 +84,7 @@ type stepDoc struct {
 	Deletes []string `json:"deletes,omitempty"`
 	// Packages is what the step downloads or installs.
 	Packages *show.PackagesDoc `json:"packages,omitempty"`
-	// Kept is the old system disk that the step retains, restores or frees.
+	// Retained is the old system disk that the step retains, restores or frees.
 	Kept *retainedDiskDoc `json:"kept,omitempty"`
 	// Loss is everything that the step may destroy. Only a step that destroys a VM has it.
 	Loss *lossDoc `json:"loss,omitempty"`
@@ -132,7 +132,7 @@ type noteDoc struct {
 	WaysOut []fixDoc `json:"waysOut"`
 }
 
-// decisionDoc is what a plan does with one guest, in the word of the screens.
+// decisionDoc is what a plan does with one guest, in the same word as on the screen.
 type decisionDoc struct {
 	Guest    string `json:"guest"`
 	Decision string `json:"decision"`
@@ -165,7 +165,7 @@ func planJSON(p *homelabv1.Plan) planDoc {
 	doc.Recreates = p.GetNext().GetRecreates()
 	preview := p.GetNext().GetPreview()
 	if parts := p.GetNext().GetParts(); len(parts) > 0 {
-		preview = show.Joined(parts) // only they name the packages
+		preview = show.Joined(parts) // only the phases name the packages
 	}
 	if len(preview.GetSteps()) > 0 {
 		next := planJSON(preview)

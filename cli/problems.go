@@ -43,7 +43,7 @@ func problemsJSON(list problem.List) []problemDoc {
 	return docs
 }
 
-// showProblems prints each root with the problems below it, and the fix.
+// showProblems prints each root cause with the problems below it, and the fix.
 func showProblems(term *terminal.Terminal, list problem.List) {
 	for _, e := range list.Entries() {
 		showProblemEntry(term, e, "")

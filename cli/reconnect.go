@@ -17,13 +17,13 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
-// The reboot of the controller's own host cuts hlctl off. It then waits, and shows the rest of the goal from the records of its runs.
+// The reboot of the controller's own host disconnects hlctl. hlctl then waits, and shows the rest of the goal from the run records.
 
 const (
 	// controllerReturnTimeout is how long hlctl waits for a controller that went down, and then for the goal to go on.
 	controllerReturnTimeout = 30 * time.Minute
 	reconnectPoll           = time.Second
-	// latestRuns is more than a goal has between two questions.
+	// latestRuns is how many runs hlctl lists. A goal has fewer runs between two polls.
 	latestRuns = 50
 	// interruptedRun is the state of a run that the controller repeats.
 	interruptedRun = "interrupted"
@@ -66,7 +66,7 @@ func (e *execution) reconnect(ctx context.Context, goalID string, out *runOutput
 
 // showNextRun shows the goal's first run that out has not seen. It returns nil if there is none yet.
 func (e *execution) showNextRun(ctx context.Context, c *client.Controller, goalID string, out *runOutput) (*controllerv1.RunRecord, error) {
-	status, err := client.Ask(ctx, c.Status, &controllerv1.StatusRequest{}) // first, so that no run falls between the two
+	status, err := client.Ask(ctx, c.Status, &controllerv1.StatusRequest{}) // first, so that no run is missed between the two calls
 	if err != nil {
 		return nil, err
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// TestCommandReferenceIsCurrent: docs/reference/commands.md is written from the help of the commands.
+// docs/reference/commands.md is generated from the help of the commands.
 func TestCommandReferenceIsCurrent(t *testing.T) {
 	const file = "../docs/reference/commands.md"
 	// The help names the default configuration, which is below the home folder.
@@ -50,7 +50,7 @@ var sharedNames = []string{
 	"ignore-budgets", "new-spec", "no-restart", "passphrase-file", "prune", "root-cert", "root-key", "ssh-config", "token-file", "verbose", "yes",
 }
 
-// commandReference is the page of all commands.
+// commandReference returns the reference page of all commands.
 func commandReference(root *cobra.Command) string {
 	var b strings.Builder
 	b.WriteString("# Commands\n\n`hlctl help COMMAND` also explains what a command does, step by step.\n\n")
@@ -102,7 +102,7 @@ func flagsNamed(c *cobra.Command, name string) (flags []*pflag.Flag) {
 
 func lastParagraph(text string) string { return text[strings.LastIndex(text, "\n\n")+2:] }
 
-// documentedSubcommands are the commands below c that have a section of their own.
+// documentedSubcommands returns the commands below c that have a section of their own.
 func documentedSubcommands(c *cobra.Command) (subs []*cobra.Command) {
 	for _, sub := range c.Commands() {
 		if sub.Name() != "ls" || sub.Long != "ls is another name for "+c.CommandPath()+"." {

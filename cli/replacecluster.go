@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// replaceCluster runs a restore or starts a new cluster. Part 1 is op, which ends the old cluster. Part 2 is apply,
-// which builds the next one. If no old cluster is left to end, only part 2 runs.
+// replaceCluster runs a restore or starts a new cluster. Phase 1 is op, which retires the old cluster. Phase 2 is apply,
+// which builds the new cluster. If there is no old cluster, only phase 2 runs.
 func replaceCluster(ctx context.Context, env *command.Env, op *controllerv1.Operation, apply *request, o applyOptions) error {
 	apply.goal = true
 	o.snapshot = op.GetSnapshot()
@@ -66,7 +66,7 @@ func replaceCluster(ctx context.Context, env *command.Env, op *controllerv1.Oper
 	return e.confirmAndRun(ctx)
 }
 
-// explainNoFirstPhase prints why a plan does not end the old cluster. It returns an error if that was refused.
+// explainNoFirstPhase prints why a plan does not retire the old cluster. It returns an error if the planner refused to.
 func explainNoFirstPhase(term *terminal.Terminal, p *homelabv1.Plan) error {
 	for _, n := range p.GetNotes() {
 		switch n.GetKind() {

@@ -30,7 +30,7 @@ type request struct {
 	spec          []byte // empty for the Spec that was applied last
 	specName      string
 	short         bool                    // the Spec leaves keys open
-	sshKeys       []string                // the user's, for a short Spec; requestPlan finds them
+	sshKeys       []string                // the user's keys, for a short Spec; requestPlan finds them
 	warnings      []spec.Fault            // of the Spec; apply shows them if the Spec changes, or before it creates a VM or changes manifests
 	verbose       bool                    // show the warnings in full
 	operation     *controllerv1.Operation // nil to apply the Spec
@@ -41,7 +41,7 @@ type request struct {
 	prune         bool                    // delete the guests that are no longer in the Spec
 	planCommand   string                  // what to type to see the plan
 	toConfirm     bool                    // the plan is meant to be confirmed and run
-	goal          bool                    // the run continues without hlctl, even if it has only one part
+	goal          bool                    // the run continues without hlctl, even if it has only one phase
 	// outlastsController is true if the run may reboot the controller's host.
 	outlastsController bool
 }
@@ -76,7 +76,7 @@ func specOrLastRequest(cmd *cobra.Command, env *command.Env, file string, destro
 	return &request{destroy: destroy, noRestart: noRestart, planCommand: sameWithoutYes}, nil
 }
 
-// isFileOf reports whether a file may hold the Spec with a name. One with faults may, so that the user sees them.
+// isFileOf reports whether a file may hold the named Spec. It returns true for an invalid file, so that the user sees the errors.
 func isFileOf(ctx context.Context, term *terminal.Terminal, file, name string) bool {
 	f, err := readSpec(ctx, term, file)
 	return err == nil && (f.spec == nil || f.spec.Name == name)

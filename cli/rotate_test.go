@@ -19,7 +19,7 @@ func TestRotationReplacesTheRoot(t *testing.T) {
 	r := newRig(t)
 	c := r.Rotating("")
 	old := r.CA.Certificate()
-	// Signed below the old root until that goes.
+	// Signed under the old root until that root is removed.
 	var err error
 	if r.Revoked, err = r.CA.SignRevocations(3, map[string]time.Time{"abc": time.Now()}, time.Now()); err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func TestRotationResumesWithTheSameRoot(t *testing.T) {
 	clitest.Wants(t, r.Run("trust", "rotate-ca"), 1, "controller-2")
 	first := c.Offered
 
-	// A viewer, who has to get a certificate.
+	// A viewer still needs a new certificate.
 	c.Waits = []*controllerv1.TrustHolder{{Holder: "viewer@tv", State: controllerv1.TrustState_TRUST_STATE_PERSON}}
 	got := r.Run("trust", "rotate-ca", "-o", "json")
 	var doc struct {
@@ -102,11 +102,11 @@ func TestRotationResumesWithTheSameRoot(t *testing.T) {
 		t.Errorf("%d roots are trusted meanwhile", n)
 	}
 
-	// What is made meanwhile is of the new root.
+	// A certificate that is issued during the rotation is signed by the new root.
 	clitest.Wants(t, r.Run("trust", "renew"), 0, "new certificate")
 	clitest.Wants(t, r.Run("trust", "rotate-ca"), 3, "The old root is still trusted", "waiting for a new certificate from you: viewer@tv", "--finish")
 
-	// Another machine of an admin's, whose certificate is of before.
+	// Another admin machine, whose certificate predates the rotation.
 	r.Issue("admin", pki.Identity{Role: pki.RoleAdmin, Name: "laptop"}, time.Hour)
 	clitest.Wants(t, r.Run("trust", "rotate-ca", "--finish"), 1, "would lock you out", "hlctl trust renew")
 	clitest.Wants(t, r.Run("trust", "renew"), 0, "new certificate")
@@ -115,7 +115,7 @@ func TestRotationResumesWithTheSameRoot(t *testing.T) {
 	}
 	clitest.Wants(t, r.Run("trust", "rotate-ca", "--finish"), 0, "no longer trusted")
 
-	// Said twice, or when the answer was lost.
+	// The command is repeated, for example because the response was lost.
 	root := r.Roots("root-ca.pem")[0]
 	clitest.Succeeds(t, r.Run("trust", "rotate-ca", "--finish"), "no longer trusted", "nothing to finish")
 	if !r.Roots("root-ca.pem")[0].Equal(root) {
@@ -138,7 +138,7 @@ func TestRotationResumesAnInterruptedRename(t *testing.T) {
 				c.Waits = []*controllerv1.TrustHolder{{Holder: "viewer@tv", State: controllerv1.TrustState_TRUST_STATE_PERSON}}
 				clitest.Wants(t, r.Run("trust", "rotate-ca"), 3, "still trusted")
 				c.Waits = nil
-				// The certificate as it was before, and the new one under its first name.
+				// Restore the old certificate, and give the new certificate its temporary name again.
 				if err := os.Rename(r.Path("root-ca.pem"), r.Path("root-ca-next.pem")); err != nil {
 					t.Fatal(err)
 				}
@@ -194,7 +194,7 @@ func TestRotationWorksWithoutTheOldRootKey(t *testing.T) {
 	}
 }
 
-// The root changes at another machine, whose files this one has not.
+// The rotation was started on another machine, whose files this machine does not have.
 func TestRotationCannotFinishWithOnlyTheOldRoot(t *testing.T) {
 	r := newRig(t)
 	c := r.Rotating("")
@@ -210,7 +210,7 @@ func TestRotationCannotFinishWithOnlyTheOldRoot(t *testing.T) {
 	clitest.Lacks(t, got.Out, "only trusted root")
 }
 
-// It was taken back and not removed, so that nobody took its address out.
+// The controller was revoked but not removed, so its address is still in the configuration.
 func TestRotationNamesTheUnreachableAddress(t *testing.T) {
 	r := newRig(t)
 	r.Rotating("")

@@ -27,7 +27,7 @@ type applyOptions struct {
 	command     string // the command line, for a hint that confirms several names; may be empty
 	consequence string // what typing a name confirms; empty is "destroy it"
 	nameFlag    string // the flag that confirms by name; empty is --destroy
-	secondPart  string // what follows the end of the old cluster
+	secondPart  string // what follows after the old cluster is retired
 	snapshot    string // the etcd snapshot that is restored
 }
 
@@ -39,7 +39,7 @@ func (o applyOptions) withConfirm() applyOptions {
 	return o
 }
 
-// nextPhaseText returns the sentence that follows the plan of a first part, or "".
+// nextPhaseText returns the sentence that follows the plan of a first phase, or "".
 func (o applyOptions) nextPhaseText() string {
 	if o.secondPart == "" {
 		return ""

@@ -13,36 +13,36 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// runOutput shows the responses of one Apply call: one run, or one run for each part of a goal.
+// runOutput shows the responses of one Apply call: one run, or one run for each phase of a goal.
 type runOutput struct {
 	printer show.Printer
 	options applyOptions
-	named   bool // the current part is an operation, not an apply
+	named   bool // the current phase is an operation, not an apply
 	start   time.Time
-	plan    *homelabv1.Plan // of the current part; nil until the controller has planned a later part
-	shown   *homelabv1.Plan // the plan of the current part as it was printed; nil if it was not
-	// previewed is set when the confirmed plan has shown all steps of the current part.
+	plan    *homelabv1.Plan // of the current phase; nil until the controller has planned a later phase
+	shown   *homelabv1.Plan // the plan of the current phase as it was printed; nil if it was not
+	// previewed is set when the confirmed plan has shown all steps of the current phase.
 	previewed bool
-	summary   *homelabv1.Summary // of the current part; nil until it has ended
-	// tried are the repairs that earlier parts tried in vain, by guest.
+	summary   *homelabv1.Summary // of the current phase; nil until it has ended
+	// tried are the repairs that earlier phases tried without success, by guest.
 	tried map[string][]string
-	// earlier is the summary of the first earlier part that left something undone, which no later part repeats.
+	// earlier is the summary of the first earlier phase that left something undone, which no later phase repeats.
 	earlier *homelabv1.Summary
 	remarks *remarks
-	// run is the number of the current part, and rebooting is true from the start of a host's reboot until the next part has a plan.
+	// run is the run number of the current phase. rebooting is true from the start of a host's reboot until the next phase has a plan.
 	run       int64
 	rebooting bool
 	state     *show.RunState
 	view      show.View
-	// isMaintenance is true for an update or a reboot. If it has several parts, maintenance shows them to people as one run.
+	// isMaintenance is true for an update or a reboot. If it has several phases, maintenance shows them to people as one run.
 	isMaintenance bool
 	maintenance   *show.Maintenance
 }
 
-// remarks is what the summaries of all parts of a goal have said about applications so far.
+// remarks is what the summaries of all phases of a goal have said about applications so far.
 type remarks struct{ homelabv1.Summary }
 
-// addToSummary adds them to the summary of the next part, because scripts read only the last. sum may be nil.
+// addToSummary adds the remarks to the summary of the next phase, because scripts read only the last summary. sum may be nil.
 func (all *remarks) addToSummary(sum *homelabv1.Summary) {
 	if sum != nil {
 		all.Overrides = append(all.Overrides, sum.GetOverrides()...)
@@ -78,7 +78,7 @@ func (o *runOutput) followPlan(p *homelabv1.Plan) {
 	o.openView()
 }
 
-// followRecord starts to show a part from the record of its run.
+// followRecord starts to show a phase from the record of its run.
 func (o *runOutput) followRecord() {
 	o.summary = nil
 	o.state = show.NewRecordedRunState()
@@ -93,7 +93,7 @@ func (o *runOutput) openView() {
 	o.view = o.printer.NewView(o.state)
 }
 
-// abortPhase ends the current part, which may have no summary.
+// abortPhase ends the current phase, which may have no summary.
 func (o *runOutput) abortPhase() {
 	o.close()
 	if o.maintenance != nil && o.summary == nil {
@@ -102,7 +102,7 @@ func (o *runOutput) abortPhase() {
 	}
 }
 
-// end ends the output, however the command has ended.
+// end finishes the output, whether the command has succeeded or failed.
 func (o *runOutput) end() {
 	o.abortPhase()
 	if o.maintenance != nil {
@@ -110,7 +110,7 @@ func (o *runOutput) end() {
 	}
 }
 
-// mayHaveNextPhase reports whether the controller may go on after the part that has ended.
+// mayHaveNextPhase reports whether the controller may continue after the phase that has ended.
 func (o *runOutput) mayHaveNextPhase() bool {
 	return o.summary.GetContinues() || o.plan.GetNext() != nil
 }
@@ -123,7 +123,7 @@ func (o *runOutput) summaryForExitCode() *homelabv1.Summary {
 	return cmp.Or(o.earlier, o.summary)
 }
 
-// keepResult makes the part that has ended count for the exit code.
+// keepResult makes the phase that has ended count for the exit code.
 func (o *runOutput) keepResult() {
 	if o.earlier == nil && show.ApplyExit(o.summary) != nil {
 		o.earlier = o.summary
@@ -132,7 +132,7 @@ func (o *runOutput) keepResult() {
 
 func (o *runOutput) showEvent(e *homelabv1.Event) { o.view.Event(e, o.state.Event(e, o.printer.Now())) }
 
-// endPhase shows the summary of a part. Of an update or a reboot, people get one report after the last.
+// endPhase shows the summary of a phase. For an update or a reboot, people get one report after the last phase.
 func (o *runOutput) endPhase(sum *homelabv1.Summary) {
 	o.summary = sum
 	o.view.Close()
@@ -149,7 +149,7 @@ func (o *runOutput) endPhase(sum *homelabv1.Summary) {
 
 func (o *runOutput) close() { o.view.Close() }
 
-// unconfirmedDestructionText names what p destroys beyond the confirmed plan. The controller checks later parts itself.
+// unconfirmedDestructionText names what p destroys beyond the confirmed plan. The controller checks later phases itself.
 func (o *runOutput) unconfirmedDestructionText(p *homelabv1.Plan) string {
 	if p == nil || o.plan == nil || o.summary != nil || p.GetDigest() == o.plan.GetDigest() {
 		return ""
@@ -235,13 +235,13 @@ func (o *runOutput) startNextPhase() {
 	}
 
 	o.summary = nil
-	if o.tried == nil && o.maintenance == nil { // the totals of a repair or an update cover all its parts
+	if o.tried == nil && o.maintenance == nil { // the totals of a repair or an update cover all its phases
 		o.start = o.printer.Now()
 	}
 	o.followPlan(nil)
 }
 
-// showPhaseHeading announces a part of a goal. JSON and YAML have no headings.
+// showPhaseHeading announces a phase of a goal. JSON and YAML have no headings.
 func showPhaseHeading(term *terminal.Terminal, text string) {
 	if term.Format == "table" {
 		fmt.Fprint(term.Out, text, ".\n\n")

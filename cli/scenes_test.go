@@ -8,7 +8,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// scenes are the worlds that goldens name.
+// scenes set up the fake controller for the golden files, by name.
 var scenes = map[string]func(*clitest.Fake){
 	"fresh": func(f *clitest.Fake) {
 		f.Planned = newFleetPlan()

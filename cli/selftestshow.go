@@ -55,7 +55,7 @@ type selftestScreen struct {
 }
 
 const (
-	// selftestQuiet is the least time between two lines of progress without a terminal.
+	// selftestProgressInterval is the minimum time between two lines of progress without a terminal.
 	selftestQuiet = 20 * time.Second
 	// selftestIndent is where the text of a row begins.
 	selftestIndent = 37

@@ -18,13 +18,13 @@ const (
 	leaves     = "its etcd member, Node and node password must be gone before a new one joins (" + arithmetic + ")"
 )
 
-// viaOtherServer makes a step one that another server's host carries out.
+// viaOtherServer changes a step so that the host of another server runs it.
 func viaOtherServer(s *homelabv1.Step, guest string) *homelabv1.Step {
 	s.Through = guest
 	return s
 }
 
-// recreationSteps is the recreation of k3s-2 as its planner makes it.
+// recreationSteps returns the steps with which the planner recreates k3s-2.
 func recreationSteps() []*homelabv1.Step {
 	steps := []*homelabv1.Step{
 		viaOtherServer(step("snapshot/pve1/k3s-2", "before a server is recreated"), "k3s-1"),
@@ -51,15 +51,14 @@ func recreationPlan() *homelabv1.Plan {
 	}
 }
 
-// planConfirmedByName is a plan that --yes alone does not confirm.
+// planConfirmedByName changes a plan so that --yes alone does not confirm it.
 func planConfirmedByName(p *homelabv1.Plan) *homelabv1.Plan {
 	p.Digest += " by name"
 	p.ByName = []string{"k3s-2"}
 	return p
 }
 
-// twoRecreationsPlan are two of them, one after the other, the second with a data disk
-// and an image that is not there yet.
+// twoRecreationsPlan returns a plan with two consecutive recreations. The second has a data disk, and an image that must be fetched.
 func twoRecreationsPlan() *homelabv1.Plan {
 	p := recreationPlan()
 	p.Digest = "recreations"
@@ -98,7 +97,7 @@ func recentlyUnreachableEvents() []*homelabv1.Event {
 	}}
 }
 
-// namedPlan is the plan of one thing asked for by name.
+// operationPlan returns the plan of an operation with the given steps.
 func namedPlan(digest string, steps ...*homelabv1.Step) *homelabv1.Plan {
 	return &homelabv1.Plan{Digest: digest, Steps: steps}
 }
@@ -140,8 +139,8 @@ func restartPlan() *homelabv1.Plan {
 		step("boot/pve2/k3s-2", "wait until it has booted", "start/pve2/k3s-2"))
 }
 
-// settingsChangePlan are new settings: of a node that must restart for some, of a guest that runs on,
-// of one that was off, and by a controller that does not name them.
+// settingsChangePlan returns a plan that changes the settings of a node that must restart, of a guest that keeps running, and of a
+// stopped guest. One more change comes from a controller that does not name the settings.
 func settingsChangePlan() *homelabv1.Plan {
 	const live, restart = homelabv1.ChangeCost_CHANGE_COST_LIVE, homelabv1.ChangeCost_CHANGE_COST_RESTART
 	change := func(guest string, list ...*homelabv1.Change) *homelabv1.Step {
@@ -177,7 +176,7 @@ func rejoinPlan() *homelabv1.Plan {
 	return p
 }
 
-// foreignVMPlan is what is planned where a VM of somebody else has the guest's VMID.
+// foreignVMPlan returns the plan for a guest whose VMID is used by a foreign VM.
 func foreignVMPlan() *homelabv1.Plan {
 	return &homelabv1.Plan{Digest: "foreign", Notes: []*homelabv1.Note{
 		note(homelabv1.NoteKind_NOTE_KIND_REFUSED, "k3s-2", "pve2", "VM 202 on pve2 is not ours: it has no mark"),
@@ -234,7 +233,7 @@ func clearPlan() *homelabv1.Plan {
 	return namedPlan("clear", s)
 }
 
-// unhealthyStatus is a fleet with every trouble that a guest and a cluster can have.
+// unhealthyStatus returns a status with every problem that a guest and a cluster can have.
 func unhealthyStatus() *controllerv1.StatusResponse {
 	s := healthyStatus()
 	host := s.GetHosts()[0]
@@ -311,7 +310,7 @@ func unhealthyStatus() *controllerv1.StatusResponse {
 	return s
 }
 
-// whyResponses are the stories of guests.
+// whyResponses returns the responses to hlctl why, by guest.
 func whyResponses() map[string]*controllerv1.WhyResponse {
 	entry := func(ago time.Duration, kind, text string, run int64) *controllerv1.WhyEntry {
 		return &controllerv1.WhyEntry{Time: timestampAgo(ago), Kind: kind, Text: text, Run: run}

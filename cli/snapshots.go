@@ -30,8 +30,8 @@ type snapshotDoc struct {
 	Version string  `json:"version"`
 	SHA256  string  `json:"sha256"`
 	Path    string  `json:"path"`
-	// Cluster is the id of the snapshot's cluster. Spec is the name of that cluster's Spec: the present one, or else that
-	// at the time. Both are empty if unknown.
+	// Cluster is the id of the snapshot's cluster. Spec is the current name of that cluster's Spec, or else its name
+	// when the snapshot was taken. Both are empty if unknown.
 	Cluster string `json:"cluster"`
 	Spec    string `json:"spec"`
 }

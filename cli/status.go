@@ -25,13 +25,13 @@ type statusDoc struct {
 	Cluster *clusterDoc `json:"cluster"`
 	// Paused says why all changes are paused. It is empty if they are not.
 	Paused string `json:"paused"`
-	// Ending are certificates that should have been renewed by now.
+	// Expiring are certificates that should have been renewed by now.
 	Ending []trust.CertificateDoc `json:"ending"`
-	// Kept are the retained system disks that guests had before they were recreated or deleted.
+	// Retained are the system disks that guests had before they were recreated or deleted.
 	Kept []retainedDiskDoc `json:"kept"`
 	// Dropped are managed VMs that are no longer in the Spec.
 	Dropped []guestDoc `json:"dropped"`
-	// Problems has the most severe roots first, each followed by the problems below it.
+	// Problems has the most severe root causes first, each followed by the problems below it.
 	Problems []problemDoc `json:"problems"`
 	// If the fleet has several Specs, Spec names the one that guests, cluster, kept and dropped describe.
 	Spec       string         `json:"spec,omitempty"`

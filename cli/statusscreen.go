@@ -89,7 +89,7 @@ func (sc statusScreen) showNewerPatch(s *controllerv1.StatusResponse) {
 	sc.term.Printf("\n%s\n", text)
 }
 
-// showRetainedDisks prints the old system disks, their sizes, and how to get each back.
+// showRetainedDisks prints the retained system disks, their sizes, and how to restore each.
 func (sc statusScreen) showRetainedDisks() {
 	var rows [][]terminal.Cell
 	for _, s := range problem.Specs(sc.status) {

@@ -7,7 +7,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/window"
 )
 
-// windowDoc is a Spec's window for updates in JSON, with the opening that lasts now, or else the next one.
+// windowDoc is a Spec's update window in JSON, with its current opening, or else the next one.
 type windowDoc struct {
 	Text   string  `json:"text"`
 	Opens  *string `json:"opens"`

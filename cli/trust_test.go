@@ -88,7 +88,7 @@ func TestRevokeOfTheOwnCertificateReportsSuccess(t *testing.T) {
 				asked = own[:12]
 			}
 
-			// Another one that is off has no say in it.
+			// A second controller that is off does not change the result.
 			conf, err := os.ReadFile(r.Path("hlctl.yaml"))
 			if err != nil {
 				t.Fatal(err)
@@ -123,7 +123,7 @@ func TestRenewIssuesACertificateWithTheRootKey(t *testing.T) {
 	setUpTrustScene(r.Fake)
 	clitest.Succeeds(t, r.Run("trust"))
 
-	// Lost altogether: whose it was has to be said.
+	// If the certificate is lost too, the user must give the name.
 	for _, name := range []string{"admin.pem", "admin.key"} {
 		if err := os.Remove(r.Path(name)); err != nil {
 			t.Fatal(err)
@@ -164,7 +164,7 @@ func TestRenewRefusesToWriteAnUnusableCertificate(t *testing.T) {
 	for _, life := range []string{"0s", "-5h"} {
 		clitest.Fails(t, r.Run("trust", "renew", "--life", life), "--life "+life, "would already have expired")
 	}
-	// It may have been stolen: not even its certificate is taken up again.
+	// The replaced root may have been stolen, so its certificate is not trusted again either.
 	clitest.Fails(t, r.Run("trust", "renew", "--root-cert", r.Path("gone.pem"), "--root-key", r.Path("gone.key")), "was replaced by", "--root-cert", "hl-controller issue-admin")
 
 	if files() != before {
@@ -173,7 +173,7 @@ func TestRenewRefusesToWriteAnUnusableCertificate(t *testing.T) {
 	clitest.Wants(t, r.Run("version"), 0)
 }
 
-// Of before the root changed: what its key signs is believed no more.
+// The old root predates the rotation, so what its key signs is no longer trusted.
 func TestRenewWithANewRootDropsTheOldRoot(t *testing.T) {
 	r := newRig(t)
 	old, err := pki.NewCA("homelab", time.Hour, time.Now().Add(-30*24*time.Hour))
@@ -221,7 +221,7 @@ func TestHlctlRefusesARevokedController(t *testing.T) {
 	r.Revoked = list(3, "abc")
 	clitest.Wants(t, r.Run("version"), 0, "controller-1")
 
-	// It is kept over the end of hlctl, and never an older one.
+	// The revocation list is saved across commands, and an older list never replaces it.
 	r.Revoked = list(2)
 	clitest.Wants(t, r.Run("version"), 0, "controller-1")
 	data, err := os.ReadFile(r.Path(kept))
@@ -236,7 +236,7 @@ func TestHlctlRefusesARevokedController(t *testing.T) {
 		t.Errorf("number of the saved list = %v, want 3", n)
 	}
 
-	// One that is on the list which it tells itself, and one that another told of.
+	// A controller is refused whether its own list revokes it, or the list of another controller.
 	r.Revoked = list(4, pki.Serial(cert))
 	clitest.Wants(t, r.Run("version"), 1, "was revoked")
 	r.Revoked = nil
@@ -245,7 +245,7 @@ func TestHlctlRefusesARevokedController(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// What cannot be kept holds for this command, and hinders none.
+	// A list that cannot be saved still applies to this command, and does not make the command fail.
 	r.Revoked = list(5, "abc")
 	if err := os.Mkdir(r.Path(kept), 0o700); err != nil {
 		t.Fatal(err)
@@ -290,7 +290,7 @@ func TestHlctlWarnsThatItsCertificateExpiresSoon(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			got := r.Run("version") // the controller does not know it, which is no matter here
+			got := r.Run("version") // the controller does not know the certificate, which does not matter here
 			if strings.Contains(got.Err, "warning: the certificate of admin@laptop expires on") != c.warned {
 				t.Errorf("stderr = %q, want a warning: %v", got.Err, c.warned)
 			}

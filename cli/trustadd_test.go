@@ -36,7 +36,7 @@ func (c *recording) Trust(context.Context, *controllerv1.TrustRequest) (*control
 	return &controllerv1.TrustResponse{Certificates: c.seen}, nil
 }
 
-// ownersRig has the root's key beside the configuration.
+// newRigWithRootKey returns a rig that has the root key beside the configuration.
 func ownersRig(t *testing.T) *rig {
 	t.Helper()
 	r := newRig(t)

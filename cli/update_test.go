@@ -21,7 +21,7 @@ func hostStep(a homelabv1.Action, host string) *homelabv1.Step {
 	return &homelabv1.Step{Id: action.Verb(a) + "/" + host, Action: a, Host: host}
 }
 
-// updateController runs the parts of an update. It breaks the connection before the part with the title lostAt, and then has the
+// updateController runs the phases of an update. It breaks the connection before the phase with the title lostAt, and then has the
 // rest only in its records.
 type updateController struct {
 	*goalController

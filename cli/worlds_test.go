@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// step is one step from its id and the ids before it.
+// step builds a step from its id and the ids of the steps that it waits for.
 func step(id, reason string, after ...string) *homelabv1.Step {
 	word, rest, _ := strings.Cut(id, "/")
 	host, what, _ := strings.Cut(rest, "/")
@@ -41,7 +41,7 @@ func unreachableNote(guest, host string) *homelabv1.Note {
 	return note(homelabv1.NoteKind_NOTE_KIND_SKIPPED, guest, host, "host silent since 13:58 (4 min)")
 }
 
-// creationSteps are the steps of a guest that is made, from its image on.
+// creationSteps returns the steps that create a guest, starting with its image.
 func creationSteps(guest, host, join, reason string, after ...string) []*homelabv1.Step {
 	on := host + "/" + guest
 	return []*homelabv1.Step{
@@ -52,8 +52,7 @@ func creationSteps(guest, host, join, reason string, after ...string) []*homelab
 	}
 }
 
-// newFleetPlan is the plan for a fleet of which there is nothing yet; two guests share
-// a host and its image.
+// newFleetPlan returns the plan for an empty fleet. Two guests share a host and its image.
 func newFleetPlan() *homelabv1.Plan {
 	p := &homelabv1.Plan{Digest: "fresh"}
 	p.Steps = append(p.Steps, step("fetch/pve1/noble", "the host does not hold it"))
@@ -70,7 +69,7 @@ func healthyPlan() *homelabv1.Plan {
 	}}
 }
 
-// mixedPlan has a little of everything.
+// mixedPlan returns a plan with many kinds of steps and notes.
 func mixedPlan() *homelabv1.Plan {
 	return &homelabv1.Plan{
 		Digest: "mixed",
@@ -94,7 +93,7 @@ func mixedPlan() *homelabv1.Plan {
 	}
 }
 
-// oneHostOffPlan is a fleet with one host off.
+// oneHostOffPlan returns the plan for a fleet with one host off.
 func oneHostOffPlan() *homelabv1.Plan {
 	p := &homelabv1.Plan{Digest: "partial", Notes: []*homelabv1.Note{unchangedNote("k3s-1", "pve1"), unreachableNote("k3s-5", "pve5")}}
 	p.Steps = []*homelabv1.Step{
@@ -110,8 +109,8 @@ func timestampAgo(ago time.Duration) *timestamppb.Timestamp {
 	return timestamppb.New(clitest.Noon.Add(-ago))
 }
 
-// mixedStatus is a status with something of every state. The controller may give a
-// since where the contract wants none; hlctl leaves it out.
+// mixedStatus returns a status with an example of every state. The controller may set since where the JSON contract has none, and
+// hlctl then omits it.
 func mixedStatus() *controllerv1.StatusResponse {
 	online := func(name, address string) *homelabv1.HostStatus {
 		return &homelabv1.HostStatus{
@@ -201,7 +200,7 @@ func mixedStatus() *controllerv1.StatusResponse {
 	}
 }
 
-// healthyStatus is a fleet with nothing wrong.
+// healthyStatus returns a status without problems.
 func healthyStatus() *controllerv1.StatusResponse {
 	s := mixedStatus()
 	s.Hosts = s.GetHosts()[:1]
@@ -216,7 +215,7 @@ func healthyStatus() *controllerv1.StatusResponse {
 	return s
 }
 
-// unreachableAPIStatus is a fleet whose k3s API does not answer.
+// unreachableAPIStatus returns a status in which the k3s API is unreachable.
 func unreachableAPIStatus() *controllerv1.StatusResponse {
 	s := healthyStatus()
 	no := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "no server could be asked"}
@@ -225,7 +224,7 @@ func unreachableAPIStatus() *controllerv1.StatusResponse {
 	return s
 }
 
-// advice is what the planner says about the problems that the tests give this fleet.
+// advice returns the planner's advice for the problems that the tests give this fleet.
 func advice() map[string]*controllerv1.Advice {
 	all := map[string]*controllerv1.Advice{}
 	repair := []remediation.Way{remediation.Apply.To("to repair it"), remediation.Restart.To("to stop and start it", "k3s-2")}

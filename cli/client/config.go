@@ -48,7 +48,7 @@ func DefaultConfig() (string, error) {
 	return filepath.Join(dir, "homelab", "hlctl.yaml"), err
 }
 
-// DefaultConfigText returns that path for the help text.
+// DefaultConfigText returns the default path of the configuration, for the help text.
 func DefaultConfigText() string {
 	path, err := DefaultConfig()
 	if err != nil {

@@ -46,7 +46,7 @@ const (
 	// probeHeadStart is the delay before the next configured controller is probed. A controller that is off costs
 	// this delay, and not ProbeTimeout.
 	probeHeadStart = 300 * time.Millisecond
-	// callTimeout bounds a unary call. A controller bounds its own calls to hosts by seconds, so this limit only
+	// callTimeout bounds a unary call. A controller bounds its own calls to hosts by seconds, so this timeout only
 	// catches a controller that hangs.
 	callTimeout = 2 * time.Minute
 )

@@ -40,6 +40,6 @@ func (c Context) isMarkedNotInstalled() bool {
 }
 
 func notInstalledError(c Context) error {
-	first, _ := netip.ParseAddrPort(c.Controllers[0]) // pick has checked it
+	first, _ := netip.ParseAddrPort(c.Controllers[0]) // selectContext has checked the address
 	return fmt.Errorf("%w\n  to install homelab on the first host: hlctl hosts add root@%s", ErrNotInstalled, first.Addr())
 }

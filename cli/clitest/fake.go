@@ -26,80 +26,78 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// Noon is when the tests take place.
+// StartTime is the time of the fake clock at the start of a test.
 var Noon = time.Date(2026, 3, 1, 14, 2, 0, 0, time.UTC)
 
-// Clock is a time that tests set.
+// Clock is a fake clock.
 type Clock struct {
 	mu sync.Mutex
 	t  time.Time
 }
 
-// Now is the time that was set.
+// Now returns the fake time.
 func (c *Clock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.t
 }
 
-// Add lets time pass.
+// Add advances the clock.
 func (c *Clock) Add(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.t = c.t.Add(d)
 }
 
-// Fake is a controller whose world is one plan: applying carries the plan out in
-// pretended time, and then there is nothing to do.
+// Fake is a controller whose state is one plan. Apply runs the plan in simulated time, and afterwards there is nothing to do.
 type Fake struct {
 	controllerv1.UnimplementedControllerServiceServer
 	Clock *Clock
 
 	Mu       sync.Mutex
 	Planned  *homelabv1.Plan
-	Drifts   []*homelabv1.Plan // each apply finds the next of these instead
+	Drifts   []*homelabv1.Plan // each Apply finds the next of these plans in place of Planned
 	Fails    map[string]string // step -> why it fails
 	Fleet    *controllerv1.StatusResponse
-	Silent   bool                       // the k3s API, at the end of a run
-	Applied  *controllerv1.ApplyRequest // the last one
-	Rash     bool                       // it starts steps that --yes does not confirm
-	OnRevoke func()                     // called before a certificate is taken back; may be nil
+	Silent   bool                       // the k3s API is unreachable at the end of a run
+	Applied  *controllerv1.ApplyRequest // the last request
+	Rash     bool                       // Apply starts steps that --yes does not confirm
+	OnRevoke func()                     // called before a certificate is revoked; may be nil
 	Kept     []*controllerv1.RunRecord
 	Events   []*homelabv1.Event
-	// Before are events that come before anything of a run, as a wait does.
+	// Before are events that are sent before a run starts, such as those of a wait.
 	Before []*homelabv1.Event
 	Asked  []*controllerv1.PlanRequest
 	Tales  map[string]*controllerv1.WhyResponse
 	Paused string
-	// Stuck is a controller that cannot end a pause.
+	// ResumeFails makes Resume return an error.
 	Stuck bool
-	// version is the controller's, when it is another one than always.
+	// version is the controller's version, if it is not the default.
 	version string
-	// Leftover are what no VM has, and snaps the etcd snapshots.
+	// OrphanList holds the volumes without a VM, and SnapshotList the etcd snapshots.
 	Leftover *controllerv1.OrphansResponse
 	Snaps    *controllerv1.ListSnapshotsResponse
-	// Trusted is who is trusted, and tokens those who may come.
+	// Trusted holds the certificates, and Tokens the enrolment tokens.
 	Trusted *controllerv1.TrustResponse
 	Tokens  []*controllerv1.TokenStatus
-	change  *RootChange // of the root
+	change  *RootChange // the rotation of the root
 	Revoked *pki.Revocations
-	// TakenBack are the users whose certificates were revoked, and rotated how often
-	// the gossip key was.
+	// RevokedSubjects are the users whose certificates were revoked. Rotated counts the rotations of the gossip key.
 	TakenBack []string
 	Rotated   int
-	// Registry gives certificates for tokens, in the place of both.
+	// Registry issues certificates for tokens. If it is set, it replaces Trusted and Tokens.
 	Registry *Registry
-	// Hosts are those that it finds.
+	// Hosts are the hosts that the controller finds.
 	Hosts []*onhosttest.Host
 	// Journals are what journalctl prints in guests.
 	Journals map[string]string
 	// Ran is the last command in a guest.
 	Ran []string
-	// Hold is called before each part of a run is sent.
+	// BeforeSend is called before each response of a run is sent.
 	Hold func(ctx context.Context, part *controllerv1.ApplyResponse)
 }
 
-// takes is how long each action pretends to take, and what it waits for meanwhile.
+// actionTimings holds the simulated duration of each action, and what it waits for meanwhile.
 var takes = map[homelabv1.Action]struct {
 	d    time.Duration
 	wait string
@@ -128,11 +126,11 @@ var takes = map[homelabv1.Action]struct {
 	homelabv1.Action_ACTION_CLEAN:    {4 * time.Second, "", []string{"guest", "uninstall"}},
 }
 
-// Version is that of the controller on one of the hosts, if it runs there.
+// Version returns the controller's version. If the controller runs on one of the hosts, that is the version installed there.
 func (f *Fake) Version(_ context.Context, req *controllerv1.VersionRequest) (*controllerv1.VersionResponse, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	// While its service does not run, the one before it answers still.
+	// While the service is stopped, the previous version still answers.
 	f.version = cmp.Or(f.controllerVersion("controller-1"), f.version, "v0.1.0")
 	resp := &controllerv1.VersionResponse{Version: f.version, Name: "controller-1"}
 	if f.Revoked.Number() > req.GetRevocations() {
@@ -141,7 +139,7 @@ func (f *Fake) Version(_ context.Context, req *controllerv1.VersionRequest) (*co
 	return resp, nil
 }
 
-// Plan answers with Planned, and remembers what was asked.
+// Plan returns Planned, and records the request.
 func (f *Fake) Plan(_ context.Context, req *controllerv1.PlanRequest) (*controllerv1.PlanResponse, error) {
 	if len(req.GetSpec()) == 0 && req.GetOperation() == nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "neither a Spec nor an operation")
@@ -231,7 +229,7 @@ func planAfterApply(p *homelabv1.Plan, sum *homelabv1.Summary) *homelabv1.Plan {
 	return next
 }
 
-// Play makes the events of a run: each step begins when those before it are over.
+// SimulateRun returns the events and the summary of a run. Each step starts when the steps before it are done.
 func (f *Fake) Play(p *homelabv1.Plan, began time.Time) ([]*homelabv1.Event, *homelabv1.Summary) {
 	const run = 7
 	sum := &homelabv1.Summary{ApiSilent: f.Silent}
@@ -330,7 +328,7 @@ func (f *Fake) Play(p *homelabv1.Plan, began time.Time) ([]*homelabv1.Event, *ho
 	}), sum
 }
 
-// Status answers with Fleet, and what the hosts are now.
+// Status returns Fleet, with the current state of the hosts.
 func (f *Fake) Status(_ context.Context, req *controllerv1.StatusRequest) (*controllerv1.StatusResponse, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
@@ -346,7 +344,7 @@ func (f *Fake) Status(_ context.Context, req *controllerv1.StatusRequest) (*cont
 	return resp, nil
 }
 
-// Why answers with the tale of a guest.
+// Why returns the guest's entry in WhyResponses.
 func (f *Fake) Why(_ context.Context, req *controllerv1.WhyRequest) (*controllerv1.WhyResponse, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
@@ -371,7 +369,7 @@ func (f *Fake) Pause(_ context.Context, req *controllerv1.PauseRequest) (*contro
 	return &controllerv1.PauseResponse{Paused: f.Paused}, nil
 }
 
-// Resume ends the pause, unless the controller is stuck.
+// Resume ends the pause, unless ResumeFails is set.
 func (f *Fake) Resume(_ context.Context, req *controllerv1.ResumeRequest) (*controllerv1.ResumeResponse, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
@@ -387,21 +385,21 @@ func (f *Fake) Resume(_ context.Context, req *controllerv1.ResumeRequest) (*cont
 	return &controllerv1.ResumeResponse{Text: "Changes go on."}, nil
 }
 
-// Orphans answers with Leftover.
+// Orphans returns OrphanList.
 func (f *Fake) Orphans(context.Context, *controllerv1.OrphansRequest) (*controllerv1.OrphansResponse, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
 	return proto.CloneOf(f.Leftover), nil
 }
 
-// ListSnapshots answers with Snaps.
+// ListSnapshots returns SnapshotList.
 func (f *Fake) ListSnapshots(context.Context, *controllerv1.ListSnapshotsRequest) (*controllerv1.ListSnapshotsResponse, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
 	return proto.CloneOf(f.Snaps), nil
 }
 
-// ListRuns answers with Kept.
+// ListRuns returns RunRecords.
 func (f *Fake) ListRuns(_ context.Context, req *controllerv1.ListRunsRequest) (*controllerv1.ListRunsResponse, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
@@ -426,8 +424,8 @@ func (f *Fake) FollowRun(req *controllerv1.FollowRunRequest, stream controllerv1
 	return stream.Send(&controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Record{Record: kept[i]}})
 }
 
-// Exec knows a few commands: argv prints its arguments as JSON, cat its input,
-// exit ends with a code, vanish ends without one.
+// Exec simulates a few commands: argv prints its arguments as JSON, cat prints its input, exit returns an exit code, and vanish
+// closes the stream without an exit code.
 func (f *Fake) Exec(req *controllerv1.ExecRequest, stream controllerv1.ControllerService_ExecServer) error {
 	f.Mu.Lock()
 	journal, known := f.Journals[req.GetGuest()]
@@ -449,7 +447,7 @@ func (f *Fake) Exec(req *controllerv1.ExecRequest, stream controllerv1.Controlle
 	case "cat":
 		err = out(req.GetStdin())
 	case "journalctl":
-		for text := range slices.Chunk([]byte(journal), 50) { // as it comes, not by lines
+		for text := range slices.Chunk([]byte(journal), 50) { // in chunks, not in lines
 			err = errors.Join(err, out(text))
 		}
 		if err == nil && slices.Contains(argv, "--follow") {
@@ -469,7 +467,7 @@ func (f *Fake) Exec(req *controllerv1.ExecRequest, stream controllerv1.Controlle
 	return stream.Send(&controllerv1.ExecResponse{Part: &controllerv1.ExecResponse_Exit{Exit: int32(exit)}})
 }
 
-// Kubeconfig is that of one server.
+// Kubeconfig returns a kubeconfig with the address of one server.
 func (f *Fake) Kubeconfig(context.Context, *controllerv1.KubeconfigRequest) (*controllerv1.KubeconfigResponse, error) {
 	return &controllerv1.KubeconfigResponse{Kubeconfig: []byte(`apiVersion: v1
 kind: Config

@@ -13,8 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Host starts a host that lets us in, and that the rig's controller finds. Its host key is
-// not known.
+// StartHost starts a host that accepts our SSH key, and that the rig's controller finds. Its host key is not known.
 func (r *Rig) Host(hostname string) *onhosttest.Host {
 	r.T.Helper()
 	h := onhosttest.Start(r.T, hostname)
@@ -45,7 +44,7 @@ func (r *Rig) Host(hostname string) *onhosttest.Host {
 	return h
 }
 
-// Member starts a host of the fleet, with the package of that version at work.
+// StartEnrolledHost starts a host of the fleet that runs the given version of the package.
 func (r *Rig) Member(name, version string) *onhosttest.Host {
 	r.T.Helper()
 	h := r.Host(name)
@@ -55,11 +54,10 @@ func (r *Rig) Member(name, version string) *onhosttest.Host {
 	return h
 }
 
-// SSHTo is where a host is reached, as --ssh says it.
+// SSHFlagValue returns the value of --ssh for a host.
 func SSHTo(h *onhosttest.Host) string { return h.Hostname + "=" + h.Target() }
 
-// knownHosts are the hosts that are known, as their agents say they are now. It is called under
-// the lock.
+// knownHosts returns the known hosts, as their agents report them now. The caller holds the lock.
 func (f *Fake) knownHosts() (list []*homelabv1.HostStatus) {
 	for _, known := range f.Fleet.GetHosts() {
 		list = append(list, proto.CloneOf(known))
@@ -68,7 +66,7 @@ func (f *Fake) knownHosts() (list []*homelabv1.HostStatus) {
 	for _, h := range f.Hosts {
 		agent := h.Daemon(onhost.AgentService)
 		name := h.Hostname
-		counts := true // one whose data was purged is remembered
+		counts := true // a host whose data was purged is still remembered
 		if f.Registry != nil {
 			name = agent.Name
 			counts = f.Registry.hasAgentCertificate(agent)
@@ -77,7 +75,7 @@ func (f *Fake) knownHosts() (list []*homelabv1.HostStatus) {
 		i := slices.IndexFunc(list, func(s *homelabv1.HostStatus) bool { return s.GetName() == name })
 		switch {
 		case i < 0 && agent.Serial == "":
-			continue // nobody has heard of it
+			continue // the controller has never seen this host
 		case i < 0:
 			i = len(list)
 			list = append(list, &homelabv1.HostStatus{Name: name, Address: "127.0.0.1:8400"})
@@ -90,7 +88,7 @@ func (f *Fake) knownHosts() (list []*homelabv1.HostStatus) {
 			s.Version = agent.Version
 		case h.Off:
 			s.State = homelabv1.HostState_HOST_STATE_SILENT
-		case s.GetState() != homelabv1.HostState_HOST_STATE_ONLINE: // another of its name is
+		case s.GetState() != homelabv1.HostState_HOST_STATE_ONLINE: // otherwise, another host with that name is online
 			s.State = homelabv1.HostState_HOST_STATE_AGENT_GONE
 			s.Reason = s.GetAddress() + " refuses the connection"
 		}
@@ -98,8 +96,7 @@ func (f *Fake) knownHosts() (list []*homelabv1.HostStatus) {
 	return list
 }
 
-// controllerVersion is the version of the controller of a name that runs on one of the hosts; empty
-// for none.
+// controllerVersion returns the version of the named controller if it runs on one of the hosts, or "".
 func (f *Fake) controllerVersion(name string) string {
 	for _, h := range f.Hosts {
 		if c := h.Daemon(onhost.ControllerService); c.Name == name && c.Version != "" {
@@ -118,7 +115,7 @@ func (r *Rig) GuestsOn(host string, names ...string) {
 	}
 }
 
-// ChangedOn is what was done on each of the hosts.
+// ChangesOn returns the changes that were made on each of the hosts.
 func ChangedOn(hosts []*onhosttest.Host) (all []string) {
 	for _, h := range hosts {
 		all = append(all, h.Done())
@@ -126,7 +123,7 @@ func ChangedOn(hosts []*onhosttest.Host) (all []string) {
 	return all
 }
 
-// Masked takes out where a host is.
+// MaskAddress replaces the host's address in a text.
 func Masked(h *onhosttest.Host, text string) string {
 	return strings.NewReplacer(h.At(), "HOST", strings.Replace(h.At(), "127.0.0.1:", "[127.0.0.1]:", 1), "[HOST]").Replace(text)
 }

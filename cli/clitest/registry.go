@@ -18,25 +18,25 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// Registry is the part of a fake controller that gives certificates, as the real one
-// does: for tokens, once, to one user per name.
+// Registry is the part of a fake controller that issues certificates. Like the real controller, it accepts each token once, and
+// allows one user for each name.
 type Registry struct {
 	mu     sync.Mutex
 	ca     *pki.CA
-	root   string // its hash
+	root   string // the hash of the root certificate
 	Made   []*issuedToken
 	Issued []*controllerv1.CertificateStatus
-	// Alone is a controller with a store of its own.
+	// HasOwnStore means that the controller does not share its store with other controllers.
 	Alone bool
 }
 
-// issuedToken is a token.
+// issuedToken is an enrolment token with its status.
 type issuedToken struct {
 	status *controllerv1.TokenStatus
 	token  pki.Token
 }
 
-// NewRegistry makes one whose certificates are signed by a CA.
+// NewRegistry returns a registry whose certificates are signed by ca.
 func NewRegistry(t *testing.T, ca *pki.CA) *Registry {
 	t.Helper()
 	roots, err := pki.ParseRoots(ca.Cert(), ca.Fleet())
@@ -46,7 +46,7 @@ func NewRegistry(t *testing.T, ca *pki.CA) *Registry {
 	return &Registry{ca: ca, root: pki.RootHash(roots[0])}
 }
 
-// Held are the certificates of a name that count.
+// ValidCertificates returns the valid certificates of a name.
 func (r *Registry) Held(role, name string) (list []*controllerv1.CertificateStatus) {
 	for _, c := range r.Issued {
 		if c.GetRole() == role && c.GetName() == name && c.GetRevoked() == nil {
@@ -84,7 +84,7 @@ func (r *Registry) createToken(req *controllerv1.CreateTokenRequest) (*controlle
 	return &controllerv1.CreateTokenResponse{Token: token.Text(), Status: s, Enrol: "192.0.2.10:8402"}, nil
 }
 
-// enrol gives a certificate for a token's text and a key.
+// enrol issues a certificate for a token's text and a key.
 func (r *Registry) enrol(text string, key crypto.PublicKey) ([]byte, pki.Token, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -144,7 +144,7 @@ func (r *Registry) listTokens() *controllerv1.ListTokensResponse {
 	return resp
 }
 
-// Texts are all tokens that there ever were.
+// TokenTexts returns all tokens that were ever created.
 func (r *Registry) Texts() (list []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -154,7 +154,7 @@ func (r *Registry) Texts() (list []string) {
 	return list
 }
 
-// hasAgentCertificate says whether an agent has the certificate of its name.
+// hasAgentCertificate reports whether an agent has the certificate of its name.
 func (r *Registry) hasAgentCertificate(agent onhosttest.Daemon) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

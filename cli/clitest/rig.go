@@ -27,17 +27,16 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// Rig is a fake controller that listens, and a folder with what hlctl needs to
-// speak to it.
+// Rig is a listening fake controller, and a folder with the files that hlctl needs to connect to it.
 type Rig struct {
 	*Fake
 	T       *testing.T
 	Dir     string
 	Address string
 	CA      *pki.CA
-	lets    []ssh.PublicKey // whom all machines let in; nil before there is one
+	lets    []ssh.PublicKey // the SSH keys that all hosts accept; nil before the first host starts
 	root    func(*command.Env) *cobra.Command
-	GoesBy  *rpc.Credentials // the controller's that listens last
+	GoesBy  *rpc.Credentials // of the controller that was started last
 }
 
 var allow = rpc.AllowOf(controllerv1.ControllerService_ServiceDesc.ServiceName)
@@ -45,7 +44,7 @@ var allow = rpc.AllowOf(controllerv1.ControllerService_ServiceDesc.ServiceName)
 // NewRig starts the controller for the commands below a root command.
 func NewRig(t *testing.T, root func(*command.Env) *cobra.Command) *Rig {
 	t.Helper()
-	// The certificates are of the real present: what verifies them knows no other.
+	// The certificates use the real time, because their verification does not use the fake clock.
 	ca, err := pki.NewCA("homelab", time.Hour, time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +62,7 @@ func NewRig(t *testing.T, root func(*command.Env) *cobra.Command) *Rig {
 	return r
 }
 
-// Root is hlctl with one command only.
+// Root returns an hlctl that has only the given commands.
 func Root(env *command.Env, cmds ...*cobra.Command) *cobra.Command {
 	root := &cobra.Command{Use: "hlctl"}
 	env.Prepare(root)
@@ -71,7 +70,7 @@ func Root(env *command.Env, cmds ...*cobra.Command) *cobra.Command {
 	return root
 }
 
-// Serve has a controller listen with the certificate of that file.
+// Serve starts a controller with the certificate in file, and returns its address.
 func (r *Rig) Serve(file string, is controllerv1.ControllerServiceServer) (address string) {
 	t := r.T
 	t.Helper()
@@ -94,7 +93,7 @@ func (r *Rig) Serve(file string, is controllerv1.ControllerServiceServer) (addre
 	go func() { served <- server.Run(ctx) }()
 	t.Cleanup(func() {
 		stop()
-		// A server that is ended before it began to serve says so.
+		// Serve returns ErrServerStopped if the server is stopped before it starts.
 		if err := <-served; err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			t.Error(err)
 		}
@@ -102,7 +101,7 @@ func (r *Rig) Serve(file string, is controllerv1.ControllerServiceServer) (addre
 	return server.Addr().String()
 }
 
-// Path is a file in the folder.
+// Path returns the path of a file in the folder.
 func (r *Rig) Path(name string) string { return filepath.Join(r.Dir, name) }
 
 // Write writes a file into the folder.
@@ -125,7 +124,7 @@ func (r *Rig) Issue(name string, id pki.Identity, lifetime time.Duration) {
 	}
 }
 
-// Configure writes the client configuration, its paths relative.
+// Configure writes the client configuration, with relative paths.
 func (r *Rig) Configure(controllers ...string) {
 	list := `["` + strings.Join(controllers, `", "`) + `"]`
 	r.Write("hlctl.yaml", fmt.Sprintf(`current: admin
@@ -135,13 +134,13 @@ contexts:
 `, list, list))
 }
 
-// Result is what one command line did.
+// Result is the exit code and the output of one command line.
 type Result struct {
 	Code     int
 	Out, Err string
 }
 
-// Env is the environment of a command without a terminal.
+// Env returns the environment of a command without a terminal.
 func (r *Rig) Env(in io.Reader, out, errw io.Writer) *command.Env {
 	return command.New(&terminal.Terminal{In: in, Out: out, ErrOut: errw, Now: r.Clock.Now, Columns: 80})
 }
@@ -164,7 +163,7 @@ func (r *Rig) RunWith(ctx context.Context, in io.Reader, change func(*command.En
 	return Result{code, r.Mask(out.String()), r.Mask(errw.String())}
 }
 
-// Mask takes out what differs from run to run.
+// Mask replaces the parts of a text that differ from run to run.
 func (r *Rig) Mask(text string) string {
 	return strings.NewReplacer(r.Dir, "DIR", r.Address, "127.0.0.1:8401").Replace(text)
 }
@@ -176,7 +175,7 @@ type Buffer struct {
 	Tell func(all string)
 }
 
-// Write appends, and tells all that there is.
+// Write appends p, and calls OnWrite with the whole content.
 func (b *Buffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	b.text.Write(p)
@@ -188,26 +187,26 @@ func (b *Buffer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// String is all that was written.
+// String returns everything that was written.
 func (b *Buffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.text.String()
 }
 
-// Wants wants an exit code, and these words anywhere.
+// Wants checks the exit code, and that each of the parts is in standard output or standard error.
 func Wants(t *testing.T, got Result, code int, parts ...string) {
 	t.Helper()
 	wantsIn(t, got.Out+got.Err, got, code, parts)
 }
 
-// Fails wants that a command failed, and these words in its error.
+// Fails checks that a command failed, and that its error contains each of the parts.
 func Fails(t *testing.T, got Result, parts ...string) {
 	t.Helper()
 	wantsIn(t, got.Err, got, 1, parts)
 }
 
-// Succeeds wants that it did not, and these words in what it shows.
+// Succeeds checks that a command succeeded, and that its output contains each of the parts.
 func Succeeds(t *testing.T, got Result, parts ...string) {
 	t.Helper()
 	wantsIn(t, got.Out, got, 0, parts)
@@ -228,7 +227,7 @@ func wantsIn(t *testing.T, text string, got Result, code int, parts []string) {
 	}
 }
 
-// Contains wants each of the parts in a text.
+// Contains checks that a text contains each of the parts.
 func Contains(t *testing.T, text string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
@@ -238,7 +237,7 @@ func Contains(t *testing.T, text string, parts ...string) {
 	}
 }
 
-// Lacks wants none of the parts in a text.
+// Lacks checks that a text contains none of the parts.
 func Lacks(t *testing.T, text string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
@@ -266,7 +265,7 @@ func Decode(t *testing.T, got Result, doc any) {
 	}
 }
 
-// HasMode wants that a file exists, with these permissions.
+// HasMode checks that a file exists with the given permissions.
 func HasMode(t *testing.T, path string, want os.FileMode) {
 	t.Helper()
 	info, err := os.Stat(path)

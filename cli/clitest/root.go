@@ -18,19 +18,19 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-// RootChange is how the fake controller goes from one root to another.
+// RootChange is the state of a root rotation in the fake controller.
 type RootChange struct {
 	r       *Rig
 	Key     []byte // for the proofs
 	Issuing *pki.CA
 	Offered *x509.Certificate // the root that was offered
 	Vouched bool
-	Fail    error // what the next AddRoot ends with
+	Fail    error // the error that the next AddRoot returns
 	Waits   []*controllerv1.TrustHolder
 	Forced  bool
 }
 
-// Rotating is a fleet with a root beside hlctl's configuration, and a fleet's key.
+// SetUpRotation writes a root and a fleet key beside hlctl's configuration, so that a test can rotate the root.
 func (r *Rig) Rotating(passphrase string) *RootChange {
 	r.T.Helper()
 	fleet := NewFleetKey()
@@ -56,7 +56,7 @@ func (r *Rig) Rotating(passphrase string) *RootChange {
 	return c
 }
 
-// Tell has hlctl trust show these roots.
+// ReportRoots makes hlctl trust show these roots.
 func (c *RootChange) Tell(roots ...*x509.Certificate) {
 	c.r.Trusted = new(controllerv1.TrustResponse)
 	for _, root := range roots {
@@ -64,7 +64,7 @@ func (c *RootChange) Tell(roots ...*x509.Certificate) {
 	}
 }
 
-// show gives the controller a certificate below the roots, and has it trust them.
+// installRoots gives the controller a certificate under the roots, and makes it trust them.
 func (c *RootChange) show(number int64, roots ...*x509.Certificate) []byte {
 	pair, err := c.Issuing.ChainingTo(roots).Issue(pki.Identity{Role: pki.RoleController, Name: "controller-1"}, time.Hour, time.Now())
 	if err == nil {
@@ -125,7 +125,7 @@ func (f *Fake) AddRoot(_ context.Context, req *controllerv1.AddRootRequest) (*co
 	}}, nil
 }
 
-// DropRoots trusts the offered root only, unless somebody waits.
+// DropRoots trusts only the offered root, unless a user still needs the old root.
 func (f *Fake) DropRoots(_ context.Context, req *controllerv1.DropRootsRequest) (*controllerv1.DropRootsResponse, error) {
 	c := f.change
 	if req.GetSha256() != pki.RootHash(c.Offered) {
@@ -138,7 +138,7 @@ func (f *Fake) DropRoots(_ context.Context, req *controllerv1.DropRootsRequest) 
 	return &controllerv1.DropRootsResponse{Dropped: true, Roots: c.show(2, c.Offered), Holders: c.Waits}, nil
 }
 
-// NewFleetKey makes the text of a fleet's key.
+// NewFleetKey generates a fleet key, and returns its text.
 func NewFleetKey() string {
 	key := make([]byte, mark.KeySize)
 	_, _ = rand.Read(key)
@@ -159,7 +159,7 @@ func (r *Rig) Certificate(name string) *x509.Certificate {
 	return cert
 }
 
-// Roots are those in a file.
+// Roots reads the root certificates in a file.
 func (r *Rig) Roots(name string) []*x509.Certificate {
 	r.T.Helper()
 	data, err := os.ReadFile(r.Path(name))

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// Trust tells the certificates of Trusted, or of the registry.
+// Trust returns the certificates of Trusted, or of the registry.
 func (f *Fake) Trust(context.Context, *controllerv1.TrustRequest) (*controllerv1.TrustResponse, error) {
 	if f.Registry != nil {
 		return f.Registry.trustResponse(), nil
@@ -18,7 +18,7 @@ func (f *Fake) Trust(context.Context, *controllerv1.TrustRequest) (*controllerv1
 	return f.Trusted, nil
 }
 
-// ListTokens tells the tokens.
+// ListTokens returns the tokens.
 func (f *Fake) ListTokens(context.Context, *controllerv1.ListTokensRequest) (*controllerv1.ListTokensResponse, error) {
 	if f.Registry != nil {
 		return f.Registry.listTokens(), nil
@@ -26,7 +26,7 @@ func (f *Fake) ListTokens(context.Context, *controllerv1.ListTokensRequest) (*co
 	return &controllerv1.ListTokensResponse{Tokens: f.Tokens}, nil
 }
 
-// CreateToken makes a token; pve1 has a certificate already.
+// CreateToken creates a token. pve1 has a certificate already.
 func (f *Fake) CreateToken(_ context.Context, req *controllerv1.CreateTokenRequest) (*controllerv1.CreateTokenResponse, error) {
 	if f.Registry != nil {
 		return f.Registry.createToken(req)
@@ -40,7 +40,7 @@ func (f *Fake) CreateToken(_ context.Context, req *controllerv1.CreateTokenReque
 	}, nil
 }
 
-// RevokeToken knows one token.
+// RevokeToken accepts only one fixed token.
 func (f *Fake) RevokeToken(_ context.Context, req *controllerv1.RevokeTokenRequest) (*controllerv1.RevokeTokenResponse, error) {
 	if req.GetId() != "0123456789ac" {
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no token %s; see: hlctl token ls", req.GetId())
@@ -48,7 +48,7 @@ func (f *Fake) RevokeToken(_ context.Context, req *controllerv1.RevokeTokenReque
 	return new(controllerv1.RevokeTokenResponse), nil
 }
 
-// RevokeCertificate takes back the certificates of a subject, and remembers who that was.
+// RevokeCertificate revokes the certificates of a subject, and records the subject.
 func (f *Fake) RevokeCertificate(_ context.Context, req *controllerv1.RevokeCertificateRequest) (*controllerv1.RevokeCertificateResponse, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
@@ -73,7 +73,7 @@ func (f *Fake) RevokeCertificate(_ context.Context, req *controllerv1.RevokeCert
 	return &controllerv1.RevokeCertificateResponse{Number: 3}, nil
 }
 
-// RotateGossip counts; pve4 was off.
+// RotateGossip counts the rotation, and reports that pve4 missed it.
 func (f *Fake) RotateGossip(context.Context, *controllerv1.RotateGossipRequest) (*controllerv1.RotateGossipResponse, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
@@ -81,7 +81,7 @@ func (f *Fake) RotateGossip(context.Context, *controllerv1.RotateGossipRequest) 
 	return &controllerv1.RotateGossipResponse{Late: []string{"pve4"}}, nil
 }
 
-// revokes is a certificate of a subject that is taken back.
+// revokeSubject revokes the valid certificates of a subject, and returns their serial numbers.
 func (f *Fake) revokes(subject string) []string {
 	var serials []string
 	for _, c := range f.Trusted.GetCertificates() {

@@ -45,7 +45,7 @@ func New(t *terminal.Terminal) *Env {
 func (env *Env) Prepare(root *cobra.Command) {
 	root.SilenceUsage = true
 	root.SilenceErrors = true
-	root.DisableSuggestions = true // those of cobra know no risk; see Suggestions
+	root.DisableSuggestions = true // cobra would also suggest destructive commands; see Suggestions
 	root.SetIn(env.In)
 	root.SetOut(env.Out)
 	root.SetErr(env.ErrOut)
@@ -155,7 +155,7 @@ func Ask[Q, R any](ctx context.Context, env *Env, call func(client.Controller, c
 }
 
 // Status asks the controller for the state of the fleet. With fresh, the controller observes the hosts first. With
-// looks, it also probes the guests.
+// probe, it also probes the guests.
 func (env *Env) Status(ctx context.Context, fresh, looks bool) (*controllerv1.StatusResponse, error) {
 	return Ask(ctx, env, client.Controller.Status, &controllerv1.StatusRequest{Fresh: fresh, Looks: looks})
 }

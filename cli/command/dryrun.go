@@ -37,7 +37,7 @@ type ownNote struct {
 	Text string `json:"text"`
 }
 
-// Step is a step of an OwnPlan. Host and Object may be empty.
+// Step is a step of a ClientPlan. Host and Object may be empty.
 type Step struct {
 	Action, Host, Object, Reason string
 	Destroys                     bool

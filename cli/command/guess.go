@@ -33,7 +33,7 @@ func (s Suggestions) usageErrorMessage(cmd *cobra.Command, text string) string {
 		if meant := s.forUnknownWord(cmd, word); len(meant) > 0 {
 			text += "; did you mean " + strings.Join(meant, " or ") + "?"
 		} else if named := commandsNamed(cmd, word); len(named) > 0 {
-			// These delete. Their group's help shows them among the gentler ways.
+			// These commands delete. Their group's help shows them beside the safer alternatives.
 			help = nil
 			for _, c := range named {
 				help = append(help, c.Parent().CommandPath()+" --help")
@@ -44,7 +44,7 @@ func (s Suggestions) usageErrorMessage(cmd *cobra.Command, text string) string {
 }
 
 // forUnknownWord returns what to suggest for an unknown word after a command. A suggestion changes something only if the word
-// says so, or is one slip away from it and means nothing else.
+// says so, or is one typo away from the command and means nothing else.
 func (s Suggestions) forUnknownWord(cmd *cobra.Command, word string) []string {
 	lines := s.synonymMatches(strings.TrimSpace(pathOf(cmd) + " " + word))
 	if len(lines) == 0 {
@@ -72,8 +72,8 @@ func (s Suggestions) synonymMatches(typed string) (lines []string) {
 	return lines
 }
 
-// exactMatches returns the commands that the word names below cmd. Without any, it returns the reading ones elsewhere: one
-// that changes would change something else than the user has named.
+// exactMatches returns the commands that the word names below cmd. Without any, it returns the read-only commands of that name in
+// other groups. A changing command of another group would change something that the user has not named.
 func (s Suggestions) exactMatches(cmd *cobra.Command, word string) []string {
 	named := commandsNamed(cmd, word)
 	if i := slices.IndexFunc(named, func(c *cobra.Command) bool { return c.Parent() == cmd }); i >= 0 {
@@ -138,7 +138,7 @@ func commandsNamed(c *cobra.Command, name string) (found []*cobra.Command) {
 	return found
 }
 
-// editDistance counts the slips between two words: a letter that is missing, extra, wrong, or swapped with the next.
+// editDistance counts the typos between two words: a letter that is missing, extra, wrong, or swapped with the next.
 func editDistance(a, b string) int {
 	d := make([][]int, len(a)+1)
 	for i := range d {

@@ -68,8 +68,7 @@ func (env *Env) helpWidth() int {
 	return env.Columns
 }
 
-// helpPage returns the help of a command. Without all, that of hlctl itself fits one screen, and the flags of all
-// commands are only named.
+// helpPage returns the help of a command. Without all, the root help fits one screen, and the global flags are only named.
 func helpPage(cmd *cobra.Command, groups []Group, l layout, all bool) string {
 	parts := []string{l.wrapProse(cmd.Short + "."), "Usage: " + usageOf(cmd)}
 	add := func(heading, text string) {

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// fakeConn answers all calls with err, but those for its version while it lives.
+// fakeConn answers all calls with err. Version calls succeed until gone is set.
 type fakeConn struct {
 	grpc.ClientConnInterface
 	err   error

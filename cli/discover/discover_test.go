@@ -32,7 +32,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/storagerule"
 )
 
-// record is what a real program said once.
+// record is the recorded output of a real program.
 type record struct {
 	Argv   []string `json:"argv"`
 	Stdout string   `json:"stdout"`
@@ -73,7 +73,7 @@ func TestInspectParsesRecordedProxmoxOutput(t *testing.T) {
 		"/cluster/status":     `[{"type":"node","name":"pve1","local":1,"online":1}]`,
 		"/nodes/pve1/status":  all["519-pvesh-node-status"].Stdout,
 		"/nodes/pve1/network": all["523-pvesh-node-network"].Stdout,
-		// Of one storage; the list has its name too.
+		// The recording is the status of one storage. An entry of the list also has the storage's name.
 		"/nodes/pve1/storage": strings.Replace("["+all["522-pvesh-node-storage-status"].Stdout+"]", "{", `{"storage":"local",`, 1),
 		"/cluster/resources":  `[{"type":"qemu","vmid":100,"node":"pve1","status":"stopped"},{"type":"qemu","vmid":101,"node":"pve1"}]`,
 	}
@@ -148,8 +148,7 @@ func TestInspectParsesRecordedProxmoxOutput(t *testing.T) {
 	}
 }
 
-// Every configuration that a real qm wrote has CPUs and memory.
-// (One has more cores than there are: that is no number for a Spec.)
+// Every configuration that a real qm wrote has CPUs and memory. One has an impossible number of cores, which must not go into a Spec.
 func TestConfigurationsOfTheRealProgramAreRead(t *testing.T) {
 	seen := 0
 	for name, r := range records(t) {
@@ -210,14 +209,14 @@ func TestSanitizedTextIsOneShortLine(t *testing.T) {
 	}
 }
 
-// shellFunc is a host that a function plays.
+// shellFunc implements Shell with a function.
 type shellFunc func(ctx context.Context, line string) ([]byte, error)
 
 func (f shellFunc) Run(ctx context.Context, _ io.Reader, argv ...string) ([]byte, error) {
 	return f(ctx, strings.Join(argv, " "))
 }
 
-// A program that never ends is waited for as long as one may take, and not longer.
+// Inspect waits for a hanging program until commandTimeout, and no longer.
 func TestInspectTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
@@ -243,7 +242,7 @@ func TestInspectSanitizesStderr(t *testing.T) {
 	}
 }
 
-// guestAPI is one end of a connection on which somebody answers.
+// guestAPI returns a function that serves TLS on one end of a connection.
 func guestAPI(organization string) func(net.Conn) {
 	_, key, _ := ed25519.GenerateKey(rand.Reader)
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "k3s", Organization: []string{organization}}}
@@ -259,7 +258,7 @@ func guestAPI(organization string) func(net.Conn) {
 	}
 }
 
-// heard keeps what was said to the server.
+// recordingConn records the bytes that the server receives.
 type heard struct {
 	net.Conn
 	said *bytes.Buffer
@@ -271,8 +270,7 @@ func (h heard) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// TestAPIProbeSendsOnlyATLSHello: of a guest it is seen that something answers, and
-// nothing is said to it but the hello of TLS.
+// The probe finds out that something answers in a guest, and sends nothing but the TLS hello.
 func TestAPIProbeSendsOnlyATLSHello(t *testing.T) {
 	at := func(s string) netip.Addr { return netip.MustParseAddr(s) }
 	silent := func(c net.Conn) { _, _ = io.Copy(io.Discard, c) }
@@ -317,7 +315,7 @@ func TestAPIProbeSendsOnlyATLSHello(t *testing.T) {
 				kind := data[0]
 				size := 5 + int(data[3])<<8 + int(data[4])
 				clear := kind == handshake && data[5] == hello || kind == alert || kind == change
-				// After the keys are agreed on an alert is a record of data, of 19 bytes.
+				// After the key exchange, an alert is a data record of 19 bytes.
 				if !clear && size != 5+19 {
 					t.Errorf("%s was sent a record of kind %d and %d bytes", address, kind, size)
 				}

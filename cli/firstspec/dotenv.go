@@ -22,7 +22,7 @@ var (
 	colonLine = regexp.MustCompile(`^\s*(?:export\s+)?[A-Za-z_][A-Za-z0-9_]*\s*(:)\s`)
 )
 
-// ParseDotenv parses KEY=VALUE lines like python-dotenv, which the predecessor uses. It accepts export before a
+// ParseDotenv parses KEY=VALUE lines like python-dotenv, which the earlier Python tool uses. It accepts export before a
 // key, spaces around =, comments, and quoted values over several lines. It does not expand ${NAME}. It also accepts
 // KEY: VALUE, which people know from YAML.
 func ParseDotenv(data []byte) *Dotenv {

@@ -46,7 +46,7 @@ func (w *specText) putFoundGuests(f *Found, before string) {
 	}
 }
 
-// guestEntries returns the VMs that were found as guests for a Spec. left says which were skipped, and why. f may be nil.
+// guestEntries returns the VMs that were found as guests for a Spec. skipped names the other VMs, with the reasons. f may be nil.
 func (f *Found) guestEntries(text string) (entries string, left []string, err error) {
 	var cluster discover.Cluster
 	for _, h := range f.List() {

@@ -21,7 +21,7 @@ type foundNetwork struct {
 	vlan     int
 	note     string
 	bridges  map[string]string // by host
-	explicit bool              // the Spec has it: it is the first, or a VM or the .env file uses it
+	explicit bool              // set in the Spec, because it is the first network, or a VM or the .env file uses it
 }
 
 // arrangeNetworks collects, sorts and names the networks. The first network is the guests' main one. The order of the NICs

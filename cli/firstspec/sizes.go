@@ -25,7 +25,7 @@ type newCluster struct {
 }
 
 // clusterFor returns a cluster that fits the hosts: a worker for each, and three servers if each gets a host of its own.
-// More servers than hosts would survive the loss of no host.
+// Three servers on fewer hosts would not be highly available.
 func clusterFor(hosts []*Host) newCluster {
 	c := newCluster{servers: 3, workers: 3, cpus: spec.DefaultCPUs, memory: spec.DefaultMemory, disk: spec.DefaultDisk}
 	if len(hosts) == 0 {
@@ -66,8 +66,7 @@ func clusterFor(hosts []*Host) newCluster {
 	return c
 }
 
-// freeMemory returns the bytes that a host has for new guests, and rather too few than too many. A host whose memory is
-// hidden counts as large enough.
+// freeMemory returns a low estimate of the bytes that a host has for new guests. A host whose memory is hidden counts as large enough.
 func (h *Host) freeMemory() int64 {
 	if h.GetMemoryBytes() == 0 {
 		return 2 * spec.DefaultMemory

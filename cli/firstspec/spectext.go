@@ -38,7 +38,7 @@ func (w *specText) endSection() {
 	w.WriteByte('\n')
 }
 
-// putNested writes a comment that stays one when the user uncomments its section.
+// putNested writes a comment that remains a comment when the user uncomments its section.
 func (w *specText) putNested(indent int, text string) { w.put(indent, true, "# "+text, "") }
 
 // yamlString quotes a text if YAML would read it as another type, such as null, 007 or 2026-01-01.

@@ -1,4 +1,4 @@
-// Package firstspec writes the first Spec of a fleet: the usual one, one from the predecessor's .env file, or one
+// Package firstspec writes the first Spec of a fleet: the default Spec, a Spec from the .env file of the earlier Python tool, or a Spec
 // that fits what was found on the hosts.
 package firstspec
 
@@ -23,7 +23,7 @@ import (
 // SchemaFile is the name of the JSON Schema beside a Spec. The Spec's first line points editors to it.
 const SchemaFile = "homelab.schema.json"
 
-// predecessorNames is the predecessor's default template for the names of VMs.
+// pythonToolNameTemplate is the default template for the names of VMs in the earlier Python tool.
 const predecessorNames = "k3s-vm-{node}"
 
 // Only these keys and forms of a .env file go into the Spec. Nothing else is shown, not even in an error, because
@@ -103,7 +103,7 @@ type EnvHost struct {
 
 func (h EnvHost) key(name string) string { return name + "_" + strconv.Itoa(h.n) }
 
-// Make returns a first, short Spec. It states what the .env file says, and what the hosts that were found do not make
+// Make returns a first, short Spec. It sets what the .env file says, and what the hosts that were found do not make
 // clear. A line whose value only a person knows is commented out, with a note on what to fill in.
 func Make(fleet string, d *Dotenv, f *Found) []byte {
 	w := &specText{}
@@ -260,8 +260,8 @@ func isImageURL(u *url.URL) bool {
 	return u.User == nil && u.Hostname() != ""
 }
 
-// putDefaults writes the defaults that the .env file has, and returns the guests' login user. networks is how many the Spec
-// states.
+// putDefaults writes the defaults that the .env file has, and returns the guests' login user. networks is the number of networks that
+// are set in the Spec.
 func (w *specText) putDefaults(d *Dotenv, image string, networks int) string {
 	type line struct {
 		known      bool

@@ -56,7 +56,7 @@ func (h *Host) storageRemarks() (remarks []string) {
 	return remarks
 }
 
-// envStorages returns a host's storages in the .env file. The predecessor imported disks into IMG_STORAGE_n, and kept
+// envStorages returns a host's storages in the .env file. The earlier Python tool imported disks into IMG_STORAGE_n, and stored
 // the image's file in STORAGE_n.
 func envStorages(d *Dotenv, h EnvHost) (keys []hostKey) {
 	disks, disksNote := d.get(h.key("IMG_STORAGE"), envStorage, "")

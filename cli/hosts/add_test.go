@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// adder is somebody with hlctl, a package, and a fleet whose controller answers.
+// addRig has hlctl, a package, and a fleet whose controller answers.
 type adder struct {
 	*hostsRig
 	sum string // of the package
@@ -36,7 +36,7 @@ func newAdder(t *testing.T) *adder {
 	return &adder{r, onhost.SHA256([]byte(onhosttest.Deb("1.2.3")))}
 }
 
-// newAdderWithHost does the same with an empty host, whose host key is known.
+// newAddRigWithHost returns an addRig, and an empty host whose host key is known.
 func newAdderWithHost(t *testing.T) (*adder, *onhosttest.Host) {
 	a := newAdder(t)
 	h := a.Host("pve1")
@@ -44,7 +44,7 @@ func newAdderWithHost(t *testing.T) (*adder, *onhosttest.Host) {
 	return a, h
 }
 
-// add runs hosts add for hosts, with flags.
+// add runs hosts add for a host, with more arguments.
 func (a *adder) add(h *onhosttest.Host, args ...string) clitest.Result {
 	a.T.Helper()
 	got := a.Run(append([]string{"hosts", "add", "--from", "dist", "--checksum", a.sum, "--ssh-config", "none", "--identity", a.Path(".ssh/id_ed25519"), h.Target()}, args...)...)
@@ -130,7 +130,7 @@ func TestAddRunsNothingWithAnUnverifiedHostKey(t *testing.T) {
 		t.Errorf("got calls %v, logins %v and %d tokens, want none", h.Calls, h.Logins, len(a.Registry.Made))
 	}
 
-	// With its fingerprint it is let through once it is unknown.
+	// Once the host key is no longer in known_hosts, its fingerprint is enough.
 	if err := os.Remove(known); err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +237,7 @@ func TestTokenIsNeverInArgumentsOrErrors(t *testing.T) {
 	}
 }
 
-// Wherever it is cut off, the second time finishes it, and does nothing twice.
+// Wherever the command is interrupted, a second run finishes it, and does nothing twice.
 func TestAddResumesAfterAnInterruption(t *testing.T) {
 	for _, at := range []string{
 		"hostname", "put /var/cache/homelab/homelab_1.2.3_amd64.deb", "dpkg --install", "/usr/sbin/hl-agent enrol", "systemctl enable --now hl-agent", onhosttest.PowerFails,
@@ -275,13 +275,13 @@ func TestAddNeedsReplaceForANameInUse(t *testing.T) {
 	old.Know(t, a.Dir)
 	clitest.Succeeds(t, a.add(old))
 
-	// Another machine of that hostname and address, or the same one reinstalled: one
-	// that was cut off would have a key.
+	// This is another machine with the same hostname and address, or the same machine reinstalled. A host whose enrolment was
+	// interrupted would have a key.
 	h := a.Host("pve1")
 	h.Know(t, a.Dir)
 	clitest.Fails(t, a.add(h), "hlctl hosts add root@HOST --replace")
 
-	// A key is not enough while the other one answers.
+	// A key is not enough while the old host answers.
 	h.Files[onhost.AgentKey] = old.Files[onhost.AgentKey]
 	clitest.Fails(t, a.add(h), "--replace")
 	clitest.Succeeds(t, a.add(h, "--replace"), "its old certificate is revoked")
@@ -289,10 +289,10 @@ func TestAddNeedsReplaceForANameInUse(t *testing.T) {
 		t.Errorf("valid certificates = %v, want 1", n)
 	}
 
-	// The old one is out, and taken in again only in its own right.
+	// The old host is locked out, and needs --replace itself to come back.
 	clitest.Fails(t, a.add(old, "--name", "pve1"), "--replace")
 
-	// On purpose also for one that is well: it gets another certificate, and is restarted.
+	// --replace also works on a healthy host, which gets a new certificate and restarts its agent.
 	h.Ran()
 	clitest.Succeeds(t, a.add(h, "--replace"))
 	if ran := h.Ran(); !slices.Contains(ran, "systemctl restart hl-agent.service") {
@@ -309,7 +309,7 @@ func TestAddDoesNotUpgradeARunningAgent(t *testing.T) {
 	clitest.Succeeds(t, a.add(h), "! pve1: the host runs homelab 1.2.2, but this hlctl installs 1.2.3; to upgrade: hlctl hosts upgrade pve1")
 	wantNothingRan(t, h)
 
-	// One that does not run is nobody's work.
+	// A stopped agent can be upgraded, because no run uses it.
 	h.Units[onhost.AgentService].Active = false
 	clitest.Succeeds(t, a.add(h))
 	if want := "1.2.3"; h.Installed != want {

@@ -24,15 +24,15 @@ import (
 	"github.com/homeiac/homelab/internal/sys/loopback/loopbacktest"
 )
 
-// newBeginning is a fleet that init has made, whose controller is set up nowhere yet:
-// it answers as soon as the host starts its service.
+// newFirstControllerRig returns a fleet that init has created, whose controller is not set up yet. The controller answers as soon as
+// the host starts its service.
 func newBeginning(t *testing.T) (*adder, *onhosttest.Host) {
 	a, h := newAdderWithHost(t)
 	// The context's address is the real one; until the service runs nobody answers there.
 	at := a.Address
 	silent := loopbacktest.Address(t)
 	a.initFleet()
-	// 8401 is where the folder's controller would be; a test has no port of its own.
+	// The folder's controller would listen on 8401, but a test cannot use a fixed port.
 	a.Configure(silent, "127.0.0.1:8401")
 	h.Before = func(argv []string) {
 		if strings.Join(argv, " ") == "systemctl enable --now "+onhost.ControllerService {
@@ -162,7 +162,7 @@ func TestWithoutAControllerOnlyItsOwnHostCanBeAdded(t *testing.T) {
 	clitest.Fails(t, got, "no controller responds", "start with its host: hlctl hosts add root@127.0.0.2")
 	wantNothingRan(t, h)
 
-	// Without a folder it is the controller's own trouble.
+	// Without a folder, the error is that of the unreachable controller.
 	if err := os.RemoveAll(filepath.Join(a.Dir, "controller-c1")); err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +171,7 @@ func TestWithoutAControllerOnlyItsOwnHostCanBeAdded(t *testing.T) {
 	clitest.Lacks(t, got.Err, "start with its host")
 	wantNothingRan(t, h)
 
-	// A certificate that nobody takes is no reason to set anything up.
+	// If the controllers refuse our certificate, nothing is set up.
 	a.Configure(a.Address)
 	a.Issue("admin", pki.Identity{Role: pki.RoleAdmin, Name: "laptop"}, -time.Minute)
 	clitest.Fails(t, a.add(h), "hlctl trust renew")
@@ -180,7 +180,7 @@ func TestWithoutAControllerOnlyItsOwnHostCanBeAdded(t *testing.T) {
 	}
 }
 
-// addExtraController has hosts add --controller for a host on which the rig's controller would be.
+// addExtraController runs hosts add --controller for a host. The rig's controller stands in for the new controller.
 func (a *adder) addExtraController(h *onhosttest.Host, change func(*hostsAdd)) clitest.Result {
 	a.T.Helper()
 	a.T.Chdir(a.Dir)
@@ -204,7 +204,7 @@ func (a *adder) addExtraController(h *onhosttest.Host, change func(*hostsAdd)) c
 	return clitest.Result{Code: exit.Code(err), Out: a.Mask(out.String()), Err: text}
 }
 
-// newSecond is a fleet with a controller, and a host for another one.
+// newExtraControllerRig returns a fleet with a controller, and a host for a second controller.
 func newSecond(t *testing.T) (*adder, *onhosttest.Host) {
 	a := newAdder(t)
 	h := a.Host("pve2")
@@ -252,7 +252,7 @@ func TestExtraControllerGetsItsOwnIssuingCA(t *testing.T) {
 	}
 	clitest.Contains(t, h.Files[onhost.ControllerConfig], "--advertise 127.0.0.1 --etcd-endpoints https://192.0.2.20:2379")
 
-	// Nothing of that key stays here.
+	// No copy of the issuing key stays on this machine.
 	left, err := filepath.Glob(filepath.Join(a.Dir, "controller-*"))
 	if err != nil {
 		t.Fatalf("Glob: %v", err)
@@ -288,7 +288,7 @@ func TestExtraControllerSetupResumes(t *testing.T) {
 	}
 }
 
-// What is left of it on the host is of no use to anybody, but for the fleet's key.
+// The files that a removed controller leaves on its host are useless, except for the fleet key.
 func TestRemovedControllerComesBackWithAnotherIssuingCA(t *testing.T) {
 	a, h := newSecond(t)
 	clitest.Succeeds(t, a.addExtraController(h, nil))

@@ -38,7 +38,7 @@ type controllerFolder struct {
 	sections  backup.Sections
 }
 
-// restoredFiles returns the names of the files that its settings from a backup need.
+// restoredFiles returns the names of the files that the settings from a backup need.
 func (f *controllerFolder) restoredFiles() (names []string) {
 	for _, section := range f.sections.On() {
 		for name := range f.sections.Paths(section) {

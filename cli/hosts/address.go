@@ -49,7 +49,7 @@ func (h *addedHost) moveController(ctx context.Context) (string, bool, error) {
 	return fmt.Sprintf("%s, now at %s", h.seen.ControllerName, now), true, h.awaitController(ctx)
 }
 
-// moveAgent gives the host's agent the host's new address. The others no longer find it, so it gets their addresses.
+// moveAgent gives the host's agent the host's new address. Its peers no longer find the agent, so the agent gets their addresses.
 func (h *addedHost) moveAgent(ctx context.Context) (string, bool, error) {
 	old := h.seen.Config.Advertise
 	if old == "" || old == h.address {

@@ -61,7 +61,7 @@ func (h *addedHost) installPackage(ctx context.Context) (string, bool, error) {
 	return "homelab " + pkg.Version, true, nil
 }
 
-// needsPackage reports whether install will send the package to the host.
+// needsPackage reports whether installPackage will send the package to the host.
 func (h *addedHost) needsPackage() bool {
 	s := &h.seen
 	idle := !s.Agent.Active && !s.Controller.Active
@@ -115,7 +115,7 @@ func (h *addedHost) isRevoked(ctx context.Context, serial string) (bool, error) 
 }
 
 // createToken creates an enrolment token. A name that has a certificate gets a token only with --replace, or to finish an
-// interrupted enrolment. cut reports whether the host looks like one whose enrolment was interrupted.
+// interrupted enrolment. wasInterrupted reports whether the host's enrolment seems to have been interrupted.
 func (h *addedHost) createToken(ctx context.Context, req *controllerv1.CreateTokenRequest, cut func() (bool, error)) (*controllerv1.CreateTokenResponse, error) {
 	resp, err := client.Ask(ctx, h.conn.CreateToken, req)
 	if !errors.Is(err, errdefs.ErrExists) {

@@ -36,7 +36,7 @@ type Doc struct {
 	Firewall string `json:"firewall,omitempty"`
 	// Drained is set while the host is drained, and after its reboot until its guests are started.
 	Drained *drainDoc `json:"drained,omitempty"`
-	// Packages is missing until they were read.
+	// Packages is omitted until the host's packages have been read.
 	Packages *show.PackagesDoc `json:"packages,omitempty"`
 }
 
@@ -147,12 +147,12 @@ func showHosts(env *command.Env, resp *controllerv1.StatusResponse) {
 	env.Table([]string{"HOST", "STATE", "SINCE", "ADDRESS", "AGENT", "PROXMOX", "CLOCK", ""}, rows)
 }
 
-// hostProblemsText returns a host's problems, each with its way out.
+// hostProblemsText returns a host's problems, each with its fix.
 func hostProblemsText(problems problem.List) string {
 	var lines []string
 	for _, p := range problems {
 		if p.Kind == problem.HostSilent && p.Fix.Host == "" {
-			p.Fix = remediation.Way{} // it is this command
+			p.Fix = remediation.Way{} // the fix is this very command
 		}
 		lines = append(append(lines, p.Text()), p.Advice()...)
 	}

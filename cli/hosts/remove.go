@@ -401,7 +401,7 @@ func (r *removal) confirm(ctx context.Context) error {
 	return err
 }
 
-// plan returns what announce prints, for scripts.
+// plan returns what showPlan prints, for scripts.
 func (r *removal) plan() (p command.OwnPlan) {
 	switch {
 	case r.on == nil:

@@ -19,8 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// newRemovalRig returns a fleet of two hosts whose certificates count, each of one serial number,
-// and a controller that is on neither.
+// newRemovalRig returns a fleet of two hosts with one valid certificate each, and a controller that is on neither host.
 func newRemovalRig(t *testing.T) (*hostsRig, []*onhosttest.Host) {
 	t.Helper()
 	r := newHostsRig(t)
@@ -38,7 +37,7 @@ func newRemovalRig(t *testing.T) (*hostsRig, []*onhosttest.Host) {
 	return r, hosts
 }
 
-// remove runs it with the host's SSH address.
+// remove runs hosts remove with the host's SSH address.
 func (r *hostsRig) remove(m *onhosttest.Host, args ...string) clitest.Result {
 	return r.Run(append([]string{"hosts", "remove", m.Hostname, "--ssh", m.Target()}, args...)...)
 }
@@ -83,8 +82,7 @@ The Spec still has k3s-1 and k3s-2 on the removed host. Set another host or
 	r.wantLockedOut(1, "agent@pve2")
 	r.wantNoPause()
 
-	// Again: there is nothing left but its data, and an earlier attempt may have ended
-	// before the rotation.
+	// Remove the host again. Only its data is left, and an earlier attempt may have stopped before the rotation.
 	hosts[1].Before = nil
 	got = r.remove(hosts[1], "--yes", "--purge", "-o", "json")
 	var doc removalDoc
@@ -117,7 +115,7 @@ func TestUnreachableHostIsOnlyLockedOut(t *testing.T) {
 		"pve2 will only be locked out, and everything on it keeps running: ssh to 127.0.0.1:", "The host agent was not stopped.")
 	r.wantLockedOut(1, "agent@pve2")
 
-	// Who is not let in has to decide that; whoever answers there may be another.
+	// If the login is refused, the user must decide, because another machine may answer at that address.
 	hosts[0].Lock()
 	hosts[0].Authorized = nil
 	hosts[0].Unlock()
@@ -226,7 +224,7 @@ func TestRemoveChangesNoHostDuringARun(t *testing.T) {
 	r.Fleet.Run = 7
 	clitest.Fails(t, r.remove(hosts[1], "--yes"), "nothing was done: run 7 is still running")
 	r.wantFleetUntouched(hosts[1])
-	// One that begins at the last moment.
+	// A run that starts at the last moment.
 	r.Fleet.Run = 0
 	hosts[1].Before = func([]string) {
 		r.Mu.Lock()
@@ -256,7 +254,7 @@ func TestRemoveNamesTheNextStepIfItLosesTheController(t *testing.T) {
 	r, hosts := newRemovalRig(t)
 	r.ready.release = time.Millisecond
 	hosts[1].Before = func(argv []string) {
-		if slices.Contains(argv, "--remove") { // from here on nobody lets us in
+		if slices.Contains(argv, "--remove") { // from here on, the controller refuses us
 			if err := os.Rename(r.Path("admin.key"), r.Path("lost.key")); err != nil {
 				t.Error(err)
 			}
@@ -304,7 +302,7 @@ func TestAnotherHostIsNotRemovedInItsPlace(t *testing.T) {
 		got := r.Run(append([]string{"hosts", "remove", "pve1", "--ssh", hosts[1].Target(), "--yes"}, purge...)...)
 		clitest.Fails(t, got, "is not pve1: its /etc/homelab/agent.yaml has the name pve2", "nothing was done")
 		r.wantFleetUntouched(hosts[1])
-		// Its data are somebody's too, when the package is gone.
+		// The data belongs to the other host too, even after its package is removed.
 		clitest.Succeeds(t, r.remove(hosts[1], "--yes"))
 		hosts[1].Done()
 		r.Rotated = 0

@@ -25,7 +25,7 @@ type hostsRig struct {
 	ready readiness
 }
 
-// patient waits long, since the machine that runs the tests may be busy.
+// longTimeouts allows for a busy test machine.
 var patient = readiness{timeout: 30 * time.Second, poll: time.Millisecond, probes: 2, release: 5 * time.Second}
 
 func newHostsRig(t *testing.T) *hostsRig {
@@ -35,8 +35,7 @@ func newHostsRig(t *testing.T) *hostsRig {
 	return r
 }
 
-// initFleet has hlctl init make the folder of controller c1, and puts it and the fleet's key
-// beside the rig's configuration.
+// initFleet runs hlctl init to create the folder of controller c1, and puts that folder and the fleet key beside the rig's configuration.
 func (r *hostsRig) initFleet() {
 	r.T.Helper()
 	env := r.Env(strings.NewReader(""), io.Discard, os.Stderr)
@@ -70,7 +69,7 @@ func (r *hostsRig) wantNoPause() {
 	}
 }
 
-// wantNothingRan checks that no command has changed the host since the last call of Ran.
+// wantNothingRan checks that no command has changed the host since the last call of TakeMutatingCalls.
 func wantNothingRan(t *testing.T, h *onhosttest.Host) {
 	t.Helper()
 	if ran := h.Ran(); len(ran) > 0 {

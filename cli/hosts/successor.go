@@ -18,7 +18,7 @@ import (
 // Successor installs the controller that takes the place of a lost one, with the steps of hosts add.
 type Successor struct{ host *addedHost }
 
-// NewSuccessor adds the flags for SSH and for the package to a command.
+// NewReplacementController returns a ReplacementController, and adds its flags for SSH and for the package to a command.
 func NewSuccessor(env *command.Env, cmd *cobra.Command) *Successor {
 	o := &hostsAdd{env: env, timeout: onlineTimeout, poll: onlinePoll, port: client.ControllerPort}
 	cmd.Flags().StringVar(&o.from, "package", "", "folder with the package (default that of hlctl, then "+onhost.SharedPackages+")")
@@ -86,7 +86,7 @@ func (s *Successor) Install(ctx context.Context, dir string, replaceAgent bool) 
 	return h.runSteps(ctx, h.changeSteps())
 }
 
-// Close ends the connections.
+// Close closes the connections.
 func (s *Successor) Close() {
 	if s.host.conn != nil {
 		s.host.conn.Close()

@@ -25,7 +25,7 @@ import (
 type readiness struct {
 	// timeout is how long a host may take to come online with the installed version.
 	timeout time.Duration
-	// poll is the polling interval. looks is how many checks in a row must succeed, which catches a daemon that
+	// poll is the polling interval. probes is how many checks in a row must succeed, which catches a daemon that
 	// dies a second after its start.
 	poll   time.Duration
 	probes int

@@ -34,7 +34,7 @@ func newUpgradeRig(t *testing.T) (*hostsRig, []*onhosttest.Host) {
 	return r, hosts
 }
 
-// upgrade runs it on the hosts, or with other arguments than their SSH addresses.
+// upgrade runs hosts upgrade with the SSH addresses of the hosts, and with args.
 func (r *hostsRig) upgrade(ctx context.Context, hosts []*onhosttest.Host, args ...string) clitest.Result {
 	args = append([]string{"hosts", "upgrade", "--from", r.Path("packages"), "--checksum", onhost.SHA256([]byte(onhosttest.Deb("1.3.0")))}, args...)
 	for _, m := range hosts {
@@ -43,8 +43,7 @@ func (r *hostsRig) upgrade(ctx context.Context, hosts []*onhosttest.Host, args .
 	return r.RunWith(ctx, strings.NewReader(""), nil, args...)
 }
 
-// makeUnhealthyAfterUpgrade makes hosts that do not get well with 1.3.0, which are given up on soon. Those
-// that do have as long.
+// makeUnhealthyAfterUpgrade makes the hosts unhealthy with version 1.3.0. It shortens the timeout, also for the healthy hosts.
 func (r *hostsRig) makeUnhealthyAfterUpgrade(hosts ...*onhosttest.Host) {
 	r.ready.timeout = time.Second
 	for _, m := range hosts {
@@ -123,7 +122,7 @@ func TestPackageThatDpkgRefusesChangesNothing(t *testing.T) {
 func TestUpgradeAsksIfItCannotRollBack(t *testing.T) {
 	r, hosts := newUpgradeRig(t)
 	delete(hosts[2].Files, onhost.KeptAt("1.2.0"))
-	hosts[1].Files[onhost.KeptAt("1.2.0")] = onhosttest.Deb("1.1.0") // another one than its name says
+	hosts[1].Files[onhost.KeptAt("1.2.0")] = onhosttest.Deb("1.1.0") // not the version in the file's name
 	clitest.Fails(t, r.upgrade(t.Context(), hosts), "on pve2 and pve3, the installed package is not in /var/cache/homelab", "--no-way-back")
 	wantChanges(t, hosts, "", "", "")
 	r.wantNoPause()
@@ -139,7 +138,7 @@ func TestUpgradeChangesNoHostDuringARun(t *testing.T) {
 	r.Fleet.Run = 7
 	clitest.Fails(t, r.upgrade(t.Context(), hosts), "nothing was done: run 7 is still running; to wait for it to finish: hlctl runs follow")
 
-	// One that begins when all was looked at, and before the pause.
+	// A run that starts after the hosts were inspected, and before the pause.
 	r.Fleet.Run = 0
 	hosts[2].Before = func([]string) {
 		r.Mu.Lock()

@@ -17,7 +17,7 @@ import (
 )
 
 // upgradeHost installs the new package on one host, and rolls back if it does not work. It is not interrupted, but
-// each of its parts has a timeout. After an error, no further host is touched.
+// each of its phases has a timeout. After an error, no further host is touched.
 func (u *upgrade) upgradeHost(ctx context.Context, h *hostUpgrade) error {
 	if err := u.pause.checkStillPaused(ctx); err != nil {
 		return err
@@ -53,7 +53,7 @@ func (u *upgrade) upgradeHost(ctx context.Context, h *hostUpgrade) error {
 	return nil
 }
 
-// installPackage has dpkg install a package that is on the host. If the connection is lost, dpkg continues, so install
+// installPackage has dpkg install a package that is on the host. If the connection is lost, dpkg continues, so installPackage
 // connects again.
 func (u *upgrade) installPackage(ctx context.Context, h *hostUpgrade, file string) error {
 	_, err := h.on.Dpkg(ctx, "--install", file)

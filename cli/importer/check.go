@@ -67,7 +67,7 @@ func (g *Guest) dropRefusedSetting(path, why string) bool {
 }
 
 // removePath deletes the value at a path, and the mappings that become empty. It returns the value as one line. An
-// address gives way to dhcp.
+// address is replaced with dhcp.
 func removePath(n *yaml.Node, path []string) string {
 	if n.Kind == yaml.SequenceNode {
 		if i, err := strconv.Atoi(path[0]); err == nil && i < len(n.Content) && len(path) > 1 {

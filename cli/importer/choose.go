@@ -27,8 +27,8 @@ func OfFleet(status *controllerv1.StatusResponse) Inventory {
 	return Inventory{status, "; see: hlctl hosts"}
 }
 
-// Choose returns the VMs to import: the VM with vmid, or for 0 all VMs that are not in the Spec. If host is set,
-// only that host counts. left says what was skipped, and why.
+// ChooseVMs returns the VMs to import: the VM with vmid, or for 0 all VMs that are not in the Spec. If host is set,
+// only that host counts. skipped says what was skipped, and why.
 func Choose(resp Inventory, sp *spec.Spec, vmid int32, host string) (vms []VM, left []string, err error) {
 	known := false
 	var unseen []string

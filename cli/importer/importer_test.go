@@ -48,7 +48,7 @@ var yes = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}
 
 const gib = 1 << 30
 
-// mediaVM has a setting for each key of the Spec.
+// mediaVM returns a VM with a setting for each key of the Spec.
 func mediaVM() *homelabv1.VirtualMachine {
 	return &homelabv1.VirtualMachine{
 		Vmid: 117, Name: "media", Uuid: "u-117", Readable: yes, Power: homelabv1.Power_POWER_RUNNING, Hardware: &homelabv1.Hardware{
@@ -66,7 +66,7 @@ func mediaVM() *homelabv1.VirtualMachine {
 	}
 }
 
-// boxVM is a VM with much that the Spec has no key for.
+// boxVM returns a VM with many settings that the Spec has no key for.
 func boxVM() *homelabv1.VirtualMachine {
 	return &homelabv1.VirtualMachine{
 		Vmid: 118, Name: "Old.Box", Uuid: "u-118", Readable: yes, Power: homelabv1.Power_POWER_STOPPED, OtherSettings: []string{"sata0: /dev/sdb"}, Hardware: &homelabv1.Hardware{
@@ -132,8 +132,7 @@ func importVMs(t *testing.T, text string, vms ...*homelabv1.VirtualMachine) (*Im
 	return im, all, sp
 }
 
-// The Spec that is printed of a VM asks for nothing that the VM does not have, whatever defaults
-// say, and for all that it has.
+// The imported entry has all settings of the VM and no others, whatever the Spec's defaults are.
 func TestImportedSpecDoesNotChangeTheVM(t *testing.T) {
 	withDefaults := strings.Replace(home, "  tags: [k8s]\n", "  options: {vga: std, numa: 0}\n  startup: {order: 3, up: 9}\n", 1)
 	withDefaults = strings.Replace(withDefaults, "vmid: 201,", "vmid: 201, options: {vga: },", 1)
@@ -167,7 +166,7 @@ func TestImportedSpecDoesNotChangeTheVM(t *testing.T) {
 				}
 			}
 			for _, c := range change.Diff(change.Target(want, have, nil), have) {
-				if g.Own[setting.Parse(c).Key.TopLevel()] { // all that is changed of an adopted guest
+				if g.Own[setting.Parse(c).Key.TopLevel()] { // apply changes only these keys of an adopted guest
 					t.Errorf("%s: %s changes %s from %q to %q, want no change\n%s", name, vm.GetName(), c.GetSetting(), c.GetFrom(), c.GetTo(), text)
 				}
 			}

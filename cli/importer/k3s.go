@@ -19,8 +19,8 @@ import (
 // Inspect reads the k3s in VMs of one host.
 type Inspect func(host string, vmids []int32) (map[int32]*homelabv1.K3SLook, error)
 
-// ReadK3s probes the VMs, except those that homelab knows as nodes of its own making. If any has k3s, it also probes
-// the file's servers, which show the cluster that the file means.
+// ReadK3s probes the VMs, except the nodes that homelab has created. If any VM has k3s, it also probes
+// the file's servers, which identify the file's cluster.
 func ReadK3s(vms []VM, file *File, from Inventory, inspect Inspect) {
 	anyK3s := false
 	for i, vm := range vms {

@@ -129,8 +129,8 @@ func (q *query) journalQuery() (journal.Query, error) {
 	return s, err
 }
 
-// followErrors returns an error for each guest that only its guest agent can reach. A guest agent returns a
-// command's output only at its end, and --follow never ends.
+// followErrors returns an error for each guest that only its QEMU guest agent can reach. That agent returns a
+// command's output only when the command exits, and --follow never exits.
 func (q *query) followErrors(ctx context.Context) (map[string]error, error) {
 	if !q.follow {
 		return nil, nil

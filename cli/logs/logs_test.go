@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// newRig has two servers, whose systemd writes time zones differently, and a cold standby.
+// newRig returns a rig with two servers, whose systemd writes time zones differently, and a cold standby.
 func newRig(t *testing.T) *clitest.Rig {
 	t.Helper()
 	r := clitest.NewRig(t, func(env *command.Env) *cobra.Command {
@@ -111,7 +111,7 @@ func TestFollowingEndsWithCtrlC(t *testing.T) {
 	}
 	clitest.Contains(t, strings.Join(r.Ran, " "), "--follow --no-tail --since=@")
 
-	// Through the guest agent, nothing would ever arrive.
+	// Through the QEMU guest agent, nothing would ever arrive.
 	r.Fleet.Guests[1].Look = &homelabv1.GuestLook{Ssh: &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO, Reason: "refused"}}
 	clitest.Fails(t, r.Run("guests", "logs", "k3s-20", "-f"), "cannot follow the logs of k3s-20 without SSH (refused)", "without --follow")
 }

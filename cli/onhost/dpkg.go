@@ -51,7 +51,7 @@ func (r Root) HasPackage(ctx context.Context, version string) (bool, error) {
 	return err == nil && out == "Package: homelab\nVersion: "+version, err
 }
 
-// DropPackages removes the kept packages, except those of the versions in but.
+// PrunePackages removes the cached packages of all versions that are not in except.
 func (r Root) DropPackages(ctx context.Context, but ...string) error {
 	out, err := r.Query(ctx, "ls", "-A", "--", PackageFolder+"/")
 	if err != nil {

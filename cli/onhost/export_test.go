@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// Impatient tries dpkg's lock again at once.
+// WithShortLockPoll returns a Root that retries dpkg's lock at once.
 func (r Root) Impatient() Root {
 	r.poll = time.Nanosecond
 	return r
 }
 
-// WantError wants an error of a kind, or any error for nil, with each of the parts in its text.
+// WantError checks that err is of a kind, or is any error if kind is nil, and that its text contains each of the parts.
 func WantError(t *testing.T, err, kind error, parts ...string) {
 	t.Helper()
 	if err == nil {

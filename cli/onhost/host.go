@@ -129,7 +129,7 @@ func (h *Host) IsNewer(ctx context.Context, one, other string) (bool, error) {
 }
 
 // StartServices starts our services that do not run, and does not wait for them. The package's scripts restart only
-// running services. They miss a service that the previous version ended for good (exit code 78), or that kept
+// running services. They miss a service that failed permanently under the previous version (exit code 78), or that kept
 // crashing.
 func (h *Host) StartServices(ctx context.Context) error {
 	for _, service := range h.Services {

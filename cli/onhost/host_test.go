@@ -33,7 +33,7 @@ func openHost(t *testing.T, h *onhosttest.Host) *onhost.Host {
 	return on
 }
 
-// installedHost returns a host with our package of version 1.2.0 at work.
+// installedHost returns a host that runs version 1.2.0 of our package.
 func installedHost(t *testing.T) (*onhosttest.Host, *onhost.Host) {
 	h := onhosttest.Start(t, "pve1")
 	h.Have("1.2.0")
@@ -120,7 +120,7 @@ func TestDpkgRetriesWhileLocked(t *testing.T) {
 		t.Errorf("output = %q, want %q", said, want)
 	}
 
-	// Anything else that is wrong does not mend itself.
+	// Other errors are not retried.
 	h.Fails[install] = "dpkg: error: the archive is damaged"
 	tries = 3
 	_, err = root.Dpkg(t.Context(), "--install", onhost.KeptAt("1.3.0"))
@@ -205,7 +205,7 @@ func TestStartServicesRestartsAFailedService(t *testing.T) {
 		t.Errorf("journal (-want +got):\n%s", diff)
 	}
 
-	for range 2 { // one that runs is left alone
+	for range 2 { // a running service is not restarted
 		if err := on.StartServices(ctx); err != nil {
 			t.Error(err)
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// goStandIn answers as the go command does. make dist-check tries the real one.
+// fakeGo is a script that answers like the go command. make dist-check tests the real command.
 const goStandIn = `#!/bin/sh
 echo "$1 $GOOS/$GOARCH $GOFLAGS" >>"$HOME/calls"
 case $1,$GOPROXY in

@@ -45,8 +45,8 @@ type PackageRef struct {
 	failed                  error    // the error of Read, which a further host need not wait for again
 }
 
-// Want returns the package with the user's checksum, or else the one that was built with this hlctl, or else the one
-// that the source of this hlctl gives. dir is its folder, or empty for the default places.
+// SelectPackage returns the package with the user's checksum, or else the package that was built with this hlctl, or else the package
+// to build from the source of this hlctl. dir is its folder, or empty for the default folders.
 func Want(dir, checksum string) (PackageRef, error) {
 	var from debug.Module
 	if info, ok := debug.ReadBuildInfo(); ok {

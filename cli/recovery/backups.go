@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	// listTimeout bounds the listing of one place, and getTimeout the download of one backup.
+	// listTimeout bounds the listing of one destination, and getTimeout the download of one backup.
 	listTimeout = time.Minute
 	getTimeout  = time.Hour
 )
 
-// candidate is a backup in a place.
+// candidate is a backup at a destination.
 type candidate struct {
 	backup.File
 	source backup.Source
@@ -37,7 +37,7 @@ type backups struct {
 	dir string // for the download
 
 	untried []candidate
-	listed  map[string]bool // by place
+	listed  map[string]bool // by destination
 	skipped []string        // what could not be used, and why
 
 	chosen   *candidate // nil without a backup
@@ -59,7 +59,7 @@ func (b *backups) addFromPlace(ctx context.Context, from, credentials string) er
 	return nil
 }
 
-// addFromHosts adds the backups that the hosts keep.
+// addFromHosts adds the backups that are stored on the hosts.
 func (b *backups) addFromHosts(ctx context.Context, hosts []*host) {
 	for _, h := range hosts {
 		if err := b.addFromSource(ctx, backup.Agent{Client: h.agent}, h.name); err != nil && !rpc.IsUnknownCall(err) {
@@ -106,7 +106,7 @@ func (b *backups) downloadNewest(ctx context.Context) error {
 			return err
 		}
 		failure = cmp.Or(failure, err)
-		if !errors.Is(err, errdefs.ErrDenied) { // a shared place also has the backups of other fleets
+		if !errors.Is(err, errdefs.ErrDenied) { // a shared destination also has the backups of other fleets
 			b.skipped = append(b.skipped, err.Error())
 		}
 	}

@@ -23,7 +23,7 @@ type inheritedTrust struct {
 	issuingCAs []*x509.Certificate
 }
 
-// add takes in the trust of one source, and the certificates that it has shown. Of gossip keys, the first ones stay.
+// add merges the trust of one source, and the certificates that it has presented. The first source with gossip keys provides them.
 func (h *inheritedTrust) add(t *trustv1.Trust, shown []*x509.Certificate) {
 	if len(t.GetRoots()) > 0 && (h.roots == nil || pki.BundleNumber(t.GetRoots()) > pki.BundleNumber(h.roots)) {
 		h.roots = t.GetRoots()

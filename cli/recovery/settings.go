@@ -20,7 +20,7 @@ var sectionWords = map[backup.Section]string{
 	backup.SectionNotify: "notifications", backup.SectionMQTT: "MQTT", backup.SectionMetrics: "metrics", backup.SectionWeb: "the dashboard",
 }
 
-// settings are those that the new controller gets.
+// settings are the sections of controller.yaml that the new controller gets.
 type settings struct {
 	restored backup.Settings
 	files    map[string][]byte // for the state folder, by name
@@ -72,7 +72,7 @@ func (s settings) has(section backup.Section) bool {
 	return slices.Contains(s.kept, section) || slices.Contains(s.restored.On(), section)
 }
 
-// showSettings says in the plan which settings come back, and which do not.
+// showSettings says in the plan which settings are restored, and which are not.
 func (r *recovery) showSettings() {
 	s := r.settings
 	if on := s.restored.On(); len(on) > 0 {

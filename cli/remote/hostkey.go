@@ -130,8 +130,7 @@ func (k *keyring) preferredAlgorithms() []string {
 	return algorithmsOf(types)
 }
 
-// verify returns an error unless key is a known key of the host. said is the fingerprint that the user expects, or
-// "".
+// verify returns an error unless key is a known key of the host. expected is the fingerprint that the user expects, or "".
 func (k *keyring) verify(key ssh.PublicKey, said string) error {
 	if k.accepted != nil && bytes.Equal(k.accepted.Marshal(), key.Marshal()) {
 		return nil

@@ -38,7 +38,7 @@ func keyFileNamed(t *testing.T, file string) []byte {
 	return pem.EncodeToMemory(block)
 }
 
-// serveKeys is an SSH agent for one connection.
+// serveKeys runs an SSH agent for one connection.
 func serveKeys(t *testing.T, socket string, names []string) {
 	t.Helper()
 	ring := agent.NewKeyring()

@@ -25,7 +25,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// person is somebody at a machine of their own, and a host.
+// dialRig is a user's home folder and SSH options, and a host to dial.
 type person struct {
 	*testing.T
 	host    *remotetest.Server
@@ -46,7 +46,7 @@ func (p *person) target() Target {
 	return Target{User: "root", Address: "127.0.0.1", Port: p.host.Port()}
 }
 
-// answerKeyPrompt sits at a terminal and says yes or no to an unknown key.
+// answerKeyPrompt sets the user's answer to the question about an unknown host key.
 func (p *person) answerKeyPrompt(yes bool) {
 	p.options.Confirm = func(_ context.Context, question string) (bool, error) {
 		p.asked = append(p.asked, question)
@@ -102,8 +102,7 @@ func (p *person) readKnownHosts() string {
 	return string(data)
 }
 
-// wantRefused checks that an error is of a kind and says these words, and that nobody
-// tried to log in.
+// wantRefused checks that an error is of a kind and contains these words, and that no login was attempted.
 func (p *person) wantRefused(err error, kind error, words ...string) {
 	p.Helper()
 	if !errors.Is(err, kind) {
@@ -125,7 +124,7 @@ func TestUnknownKeyIsAskedAboutOnceAndRemembered(t *testing.T) {
 	p := newPerson(t)
 	p.answerKeyPrompt(true)
 	print := ssh.FingerprintSHA256(p.host.HostKey())
-	p.write(p.options.KnownHosts[0], "no line of a key\nother.example ssh-unheard-of AAAA") // as it may be; no newline at its end
+	p.write(p.options.KnownHosts[0], "no line of a key\nother.example ssh-unheard-of AAAA") // invalid lines, and no final newline
 
 	p.mustDial()
 	if len(p.asked) != 1 {
@@ -162,7 +161,7 @@ func TestGivenFingerprintAcceptsOnlyThatKey(t *testing.T) {
 	rsa := sshtest.NewRSAKey(t)
 	other := ssh.FingerprintSHA256(sshtest.NewKey(t).PublicKey())
 	p := newPerson(t, ed, rsa)
-	p.answerKeyPrompt(true) // --host-key is the stricter word
+	p.answerKeyPrompt(true) // --host-key overrides the answer
 
 	p.options.HostKey = other
 	_, err := p.dial()
@@ -177,14 +176,14 @@ func TestGivenFingerprintAcceptsOnlyThatKey(t *testing.T) {
 		t.Errorf("known hosts = %q, want none", got)
 	}
 
-	// Any of the host's own will do; ssh would show the other one first.
+	// The fingerprint of any key of the host is accepted. ssh would show the other key first.
 	p.options.HostKey = ssh.FingerprintSHA256(rsa.PublicKey())
 	p.mustDial()
 	if !strings.Contains(p.readKnownHosts(), "ssh-rsa") {
 		t.Errorf("known_hosts = %q, want the RSA key", p.readKnownHosts())
 	}
 
-	// Of a known host it must be that of the known key.
+	// For a known host, the fingerprint must be that of the known key.
 	p.host.Lock()
 	p.host.Logins = nil
 	p.host.Unlock()
@@ -221,7 +220,7 @@ func TestHostWithSeveralKeysIsKnownByAnyOfThem(t *testing.T) {
 	p := newPerson(t, ed, rsa)
 	p.writeKnownHosts(rsa.PublicKey())
 	p.mustDial()
-	// A line with its name hashed, and one that says it is revoked.
+	// A line with a hashed name, and a line that revokes the key.
 	p.write(p.options.KnownHosts[0], knownhosts.HashHostname(knownhosts.Normalize(p.host.At()))+" "+string(ssh.MarshalAuthorizedKey(ed.PublicKey())))
 	p.mustDial()
 	p.host.Lock()
@@ -455,7 +454,7 @@ func TestRunEndsWithItsContext(t *testing.T) {
 	expect.Error(t, err, context.Canceled)
 }
 
-// runLocally plays programs by running them here.
+// runLocally runs a command of the fake host on this machine.
 func runLocally(c remotetest.Command) int {
 	cmd := exec.Command(c.Argv[0], c.Argv[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Stdin, c.Stdout, c.Stderr

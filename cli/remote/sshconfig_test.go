@@ -24,7 +24,7 @@ func needsSSH(t *testing.T) {
 	}
 }
 
-// The files are what distributions ship and what programs write into people's own.
+// The files are the configurations that distributions ship, and that programs add to users' own files.
 func TestSSHConfigurationsOfOrdinaryWorkstations(t *testing.T) {
 	needsSSH(t)
 	home := t.TempDir()
@@ -44,7 +44,7 @@ func TestSSHConfigurationsOfOrdinaryWorkstations(t *testing.T) {
 		return list
 	}
 	own := []string{"~/.ssh/known_hosts", "~/.ssh/known_hosts2", "/etc/ssh/ssh_known_hosts", "/etc/ssh/ssh_known_hosts2"}
-	// usual is what holds where the file says nothing of it.
+	// usual returns the default endpoint, with a change.
 	usual := func(change func(*endpoint)) endpoint {
 		p := endpoint{alias: "pve1", user: "root", name: "pve1", port: 22, known: "pve1", agent: "/agent", knownFiles: own, writeTo: own[0]}
 		change(&p)
@@ -112,7 +112,7 @@ func TestSSHConfigurationsOfOrdinaryWorkstations(t *testing.T) {
 			if host == "" {
 				host = "pve1"
 			}
-			// Without a user: the configuration's own, or root, also for who is not root here.
+			// Without a user in the target, the user is that of the configuration, or root, whoever the local user is.
 			got, err := resolveEndpoint(t.Context(), Target{Address: host}, Options{Config: filepath.Join("testdata", "ssh_config", tc.file)})
 			if err != nil {
 				t.Fatal(err)
@@ -125,7 +125,7 @@ func TestSSHConfigurationsOfOrdinaryWorkstations(t *testing.T) {
 			}
 			got.writeTo = strings.Replace(got.writeTo, home, "~", 1)
 			got.agent = strings.Replace(got.agent, me.HomeDir, "~", 1) // ssh expands it
-			if tc.want.identities == nil {                             // ssh's own, which differ between its versions
+			if tc.want.identities == nil {                             // ssh's default identities differ between its versions
 				if len(got.identities) < 3 {
 					t.Errorf("keys = %q, want at least three defaults", got.identities)
 				}
@@ -178,7 +178,7 @@ func TestConfigurationIsReadWhereSSHIsNotInstalled(t *testing.T) {
 	}
 }
 
-// TestHelperProxy is no test: it is the program of a ProxyCommand.
+// TestHelperProxy is not a test. It is the program of a ProxyCommand.
 func TestHelperProxy(*testing.T) {
 	at := os.Getenv("HLCTL_TEST_PROXY_TO")
 	if at == "" {
@@ -207,7 +207,7 @@ func TestHostIsReachedThroughAProxyCommand(t *testing.T) {
 	p.options.Config = config
 	p.options.KnownHosts = nil
 
-	// /dev/null as Vagrant has it: the key is asked for, accepted, and forgotten.
+	// With /dev/null, as in Vagrant's configuration, the key is confirmed and accepted, but not stored.
 	p.write(config, fmt.Sprintf("Host pve1\n  UserKnownHostsFile /dev/null\n  ProxyCommand '%s' -test.run=^TestHelperProxy$\n", self))
 	h, err := Dial(t.Context(), Target{Address: "pve1"}, p.options)
 	if err != nil {

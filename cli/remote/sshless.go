@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/textfile"
 )
 
-// usedKeywords are the keywords that resolve reads.
+// usedKeywords are the keywords that resolveEndpoint reads.
 var usedKeywords = []string{"GlobalKnownHostsFile", "HashKnownHosts", "HostKeyAlias", "HostName", "IdentitiesOnly", "IdentityAgent", "IdentityFile",
 	"Port", "ProxyCommand", "ProxyJump", "ProxyUseFdpass", "User", "UserKnownHostsFile"}
 

@@ -21,7 +21,7 @@ const (
 	eventsTimeout = time.Minute
 )
 
-// answers is what the controller has said. It can hold secrets.
+// answers holds the controller's responses. They can contain secrets.
 type answers struct {
 	// configured is whether hlctl has a usable configuration.
 	configured bool
@@ -50,7 +50,7 @@ func collectAnswers(ctx context.Context, env *command.Env) (a answers) {
 
 	a.version = c.Program.GetVersion()
 	if a.status, a.statusErr = client.Ask(ctx, c.Status, &controllerv1.StatusRequest{Fresh: true, Looks: true}); a.statusErr == nil {
-		a.status.Version = a.version // an older controller leaves it out
+		a.status.Version = a.version // an older controller omits the version
 	}
 
 	list, err := client.Ask(ctx, c.ListRuns, &controllerv1.ListRunsRequest{Limit: searchedRuns})
@@ -63,7 +63,7 @@ func collectAnswers(ctx context.Context, env *command.Env) (a answers) {
 	return a
 }
 
-// hasFailed leaves out a run that only skipped something. Each run does while a host is off, and would hide the failure.
+// hasFailed returns false for a run that only skipped something. Every run does so while a host is off, which would hide the failure.
 func hasFailed(r *controllerv1.RunRecord) bool {
 	return r.GetState() == "failed" || r.GetState() == "interrupted" || r.GetSummary().GetFailed() > 0
 }

@@ -162,7 +162,7 @@ func guestOf(g *controllerv1.GuestStatus, v vocabulary) guest {
 	return out
 }
 
-// runOf leaves out the calls of a run: their arguments hold verify commands and URLs.
+// runOf converts a run for the report. It omits the calls, because their arguments hold verify commands and URLs.
 func runOf(r *controllerv1.RunRecord, events []*homelabv1.Event, v vocabulary) *failedRun {
 	sum := r.GetSummary()
 	run := &failedRun{

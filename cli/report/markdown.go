@@ -44,7 +44,7 @@ func renderMarkdown(c content) string {
 	return p.String()
 }
 
-// page is Markdown. Its methods pass each value through literal.
+// page builds Markdown. Its methods pass each value through escapeMarkdown.
 type page struct{ strings.Builder }
 
 func (p *page) writeProblems(list []finding) {
@@ -123,7 +123,7 @@ func (p *page) writeRow(values ...any) {
 	p.WriteString("|\n")
 }
 
-// cellText words a value. A time or a duration that is zero is unknown, and so empty.
+// cellText formats a value. A time or a duration that is zero is unknown, and so empty.
 func cellText(value any) string {
 	switch v := value.(type) {
 	case time.Time:

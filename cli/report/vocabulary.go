@@ -9,13 +9,13 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// ownWords has the words of homelab's messages and of the system's errors, sorted. A word that it lacks is only left
-// out of reports. go test ./cli/report -run Vocabulary -update writes it.
+// ownWords has the words of homelab's messages and of the system's errors, sorted. A word that it lacks is only omitted
+// from reports. go test ./cli/report -run Vocabulary -update writes it.
 //
 //go:embed words.txt
 var ownWords string
 
-// omitted stands for one or more words that were left out.
+// omitted stands for one or more words that the filter removed.
 const omitted = "…"
 
 // filtered is a text that has passed the vocabulary, or a constant.
@@ -51,7 +51,7 @@ var (
 //   - nothing in quotes, and no verify command, even if that consists of known words
 //   - of the rest, the words of the vocabulary, short numbers and versions
 //
-// A word ends only at a space. So a URL, an address, a path or NAME=VALUE is one word, and is left out as a whole.
+// A word ends only at a space. So a URL, an address, a path or NAME=VALUE is one word, and is omitted as a whole.
 func (v vocabulary) filter(message string) filtered {
 	line := human.FirstLine(message)
 	line = verifyCommand.ReplaceAllString(line, "$1: "+omitted+"$2")

@@ -118,7 +118,7 @@ func (t *Test) planAndRun(ctx context.Context, q request) (outcome, error) {
 	return out, nil
 }
 
-// retryWhileBusy repeats a call while another run holds the fleet.
+// retryWhileBusy repeats a call while another run holds the fleet's lock.
 func (t *Test) retryWhileBusy(ctx context.Context, call func() error) error {
 	var err error
 	free := wait.Until(ctx, poll, busyTimeout, func() bool {
@@ -162,7 +162,7 @@ func (t *Test) try(ctx context.Context, q request) (out outcome, err error) {
 	return out, errors.New("the plan kept changing")
 }
 
-// followRuns follows the runs of a request. If the plan has changed, nothing was done, and run returns the new one.
+// followRuns follows the runs of a request. If the plan has changed, nothing was done, and followRuns returns the new plan.
 func (t *Test) followRuns(ctx context.Context, out *outcome, req *controllerv1.ApplyRequest) (changed *homelabv1.Plan, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -20,7 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// ownGuest finds a guest of the test in the name of a mark. The VMs that keep its disks have that name too.
+// ownGuest finds a guest of the test in the name of a mark. The guest's placeholder VMs have that name too.
 var ownGuest = regexp.MustCompile(guestPrefix + `(disk|server|agent)-\d+`)
 
 var cleanAgain = remediation.Selftest.To("after fixing the problem, to finish the cleanup")
@@ -88,7 +88,7 @@ func (t *Test) Remove(ctx context.Context, left Leftovers) error {
 		_, undone = t.planAndRun(ctx, q)
 	}
 
-	snapshots, err := t.snapshots(ctx) // a destroy takes one more
+	snapshots, err := t.snapshots(ctx) // a destroy takes another snapshot
 	if err == nil && len(snapshots) > 0 {
 		err = t.retryWhileBusy(ctx, func() error {
 			_, err := client.Ask(ctx, t.Controller.DeleteSnapshots, &controllerv1.DeleteSnapshotsRequest{Snapshots: snapshots})

@@ -27,8 +27,8 @@ const (
 
 var firstServer = guestName("server", 1)
 
-// checkCluster has the rows that need k3s. The upgrade comes early, so that the later rows test the version that matters.
-// After a failure, they go on only if the cluster needs no repair.
+// checkCluster runs the rows that need k3s. The upgrade comes early, so that the later rows test the version that matters.
+// After a failure, the rows continue only if the cluster needs no repair.
 func (t *Test) checkCluster(ctx context.Context) {
 	blocked := t.layout.Skips[Create]
 	for _, c := range []struct {
@@ -167,7 +167,7 @@ func (t *Test) newNode(ctx context.Context) (string, error) {
 	return "joined with " + address + ", and no other guest was changed", nil
 }
 
-// testStuckVM switches an agent off behind homelab's back.
+// testStuckVM powers a worker off without telling homelab.
 func (t *Test) testStuckVM(ctx context.Context) (string, error) {
 	name := guestName("agent", 1)
 	began := t.Now()
@@ -178,7 +178,7 @@ func (t *Test) testStuckVM(ctx context.Context) (string, error) {
 	old := guestIn(s.GetGuests(), name).GetGeneration()
 
 	t.Progress.Doing("power off " + name + " from inside")
-	_, _ = t.execAsRoot(ctx, name, nil, "poweroff") // the connection may end with it
+	_, _ = t.execAsRoot(ctx, name, nil, "poweroff") // poweroff may break the connection
 	stopped := wait.Until(ctx, poll, repairTimeout-t.Now().Sub(began), func() bool {
 		s, err = t.status(ctx)
 		return err != nil || guestIn(s.GetGuests(), name).GetPower() == homelabv1.Power_POWER_STOPPED

@@ -17,7 +17,7 @@ const (
 	systemFolder = "/var/lib"
 )
 
-// checkDisks has one row for each host. Its guests have no k3s, so it also works where k3s cannot be fetched.
+// checkDisks runs one row for each host. Its guests have no k3s, so it also works where k3s cannot be fetched.
 func (t *Test) checkDisks(ctx context.Context) {
 	t.Progress.Begin(Row{Check: Disks})
 	began := t.Now()

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// longestElection is how long a cluster with a quorum may take no write: etcd needs up to ten seconds for a new leader.
+// longestElection is how long a cluster with a quorum may reject writes: etcd needs up to ten seconds to elect a leader.
 const longestElection = 30 * time.Second
 
 func (t *Test) createConfigMap(ctx context.Context, server, object string) error {
@@ -60,7 +60,7 @@ func (t *Test) testRestore(ctx context.Context) (string, error) {
 // testReplaceServer recreates the first of three servers, while a client writes through the second.
 func (t *Test) testReplaceServer(ctx context.Context) (string, error) {
 	l := t.layout
-	// The agents make room. They go before they leave the Spec, or an interrupted test could not be destroyed.
+	// Delete the workers to make room. They are deleted before they leave the Spec, or an interrupted test could not be destroyed.
 	for i := range l.agents {
 		if err := t.runOperation(ctx, controllerv1.OperationKind_OPERATION_KIND_DELETE, guestName("agent", i+1)); err != nil {
 			return "", err

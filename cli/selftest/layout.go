@@ -26,13 +26,13 @@ type Layout struct {
 	// First is the version of k3s that the cluster begins with, and Last that which it is upgraded to.
 	First, Last string
 	Hosts       []*Host
-	// Lasting are the changes of hosts that stay after the test, in words.
+	// PermanentChanges describes the changes to hosts that remain after the test.
 	Lasting []string
-	// Skips has the reason for each check that cannot run. That of Create holds for all checks of the cluster.
+	// Skips has the reason for each check that cannot run. The reason for Create applies to all checks of the cluster.
 	Skips map[Check]string
 
 	base    document
-	agents  []string // the host of each agent; the last one is the new node
+	agents  []string // the host of each worker; the last worker is the new node
 	servers []string // the host of each server; all but the first are only for Replace
 	before  inventory
 }
@@ -43,7 +43,7 @@ type Host struct {
 	// Skip says why the host gets no guest, or is empty.
 	Skip     string
 	Storages []string
-	// Guests, Memory and Disk are the most that it has at one time.
+	// Guests, Memory and Disk are the test's peak use of the host.
 	Guests       int
 	Memory, Disk int64
 }
@@ -212,7 +212,7 @@ func (t *Test) describeDisks(p *homelabv1.Plan, d document) {
 	}
 }
 
-// assignedValue returns the value that a plan has chosen for a key, or "".
+// assignedValue returns the value that a plan has assigned to a key, or "".
 func assignedValue(p *homelabv1.Plan, section, name, key string) string {
 	for _, c := range p.GetChoices() {
 		if c.GetSection() == section && c.GetName() == name && c.GetKey() == key {
@@ -222,7 +222,7 @@ func assignedValue(p *homelabv1.Plan, section, name, key string) string {
 	return ""
 }
 
-// clusterSpec returns the Spec with servers and agents on the hosts in the lists.
+// clusterSpec returns the Spec with servers and workers on the hosts in the lists.
 func (t *Test) clusterSpec(version string, servers, agents []string) document {
 	d := t.layout.base
 	d.Guests = map[string]guestDoc{}
@@ -236,7 +236,7 @@ func (t *Test) clusterSpec(version string, servers, agents []string) document {
 	return d
 }
 
-// placeCluster gives each host an agent, and has the controller place the servers.
+// placeCluster gives each host a worker, and has the controller place the servers.
 func (t *Test) placeCluster(ctx context.Context) {
 	l := t.layout
 	l.agents = l.usableHosts()
@@ -256,7 +256,7 @@ func (t *Test) placeCluster(ctx context.Context) {
 	}
 }
 
-// placeServers fills in the open hosts of servers, and notes the room that they need beside the agents.
+// placeServers fills in the open hosts of servers, and notes the room that they need beside the workers.
 func (t *Test) placeServers(ctx context.Context, servers, agents []string) ([]string, error) {
 	d := t.clusterSpec(t.layout.First, servers, agents)
 	resp, err := t.plan(ctx, request{spec: &d})

@@ -22,7 +22,7 @@ type Progress interface {
 	End(Row)
 }
 
-// Test is one selftest. The caller sets the exported fields, and calls Hold, Leftovers, Prepare and Run in this order.
+// Test is one selftest. The caller sets the exported fields, and calls Reserve, Leftovers, Prepare and Run in this order.
 type Test struct {
 	Controller *client.Controller
 	Model      Model
@@ -36,7 +36,7 @@ type Test struct {
 	rows    []Row
 }
 
-// Hold reserves the fleet's one selftest. The returned context ends with the reservation; release gives it up.
+// Reserve reserves the fleet's one selftest. The returned context is cancelled when the reservation is lost or released.
 func (t *Test) Hold(ctx context.Context) (reserved context.Context, release func(), err error) {
 	reserved, cancel := context.WithCancel(rpc.WithSpec(ctx, ""))
 	stream, err := t.Controller.HoldSelftest(reserved, &controllerv1.HoldSelftestRequest{})
@@ -58,7 +58,7 @@ func (t *Test) Hold(ctx context.Context) (reserved context.Context, release func
 	return reserved, cancel, nil
 }
 
-// Run carries out all rows. If ctx ends, it returns those that have ended, and leaves its guests.
+// Run runs all rows. If ctx is cancelled, it returns the finished rows, and does not delete its guests.
 func (t *Test) Run(ctx context.Context) []Row {
 	t.checkDisks(ctx)
 	t.checkCluster(ctx)

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// The sizes of the guests. A server and two agents fit into 4 GiB.
+// The sizes of the guests. A server and two workers fit into 4 GiB.
 const (
 	serverMemory = spec.SmallMemory
 	otherMemory  = spec.GiB
@@ -31,7 +31,7 @@ func guestName(kind string, number int) string { return fmt.Sprint(guestPrefix, 
 
 // Model is the user's Spec, from which the test takes its image, storages, network and k3s.
 type Model struct {
-	// Spec may be short. Written has its address ranges, if Spec has its choices written in.
+	// Spec may be short. If Spec includes the automatically assigned values, Written has its address ranges.
 	Spec, Written *spec.Spec
 	// From says where it is from, for people.
 	From string

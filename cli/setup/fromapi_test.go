@@ -32,7 +32,7 @@ import (
 
 const tokenSecret = "5f2c9d1e-7a40-4b6e-9c33-0d8e1f2a3b4c"
 
-// visitor is a beginner with a token for a cluster of three. api are the flags that reach the API of pve1, and login
+// apiRig is an initRig with a token for a cluster of three hosts. api are the flags that reach the API of pve1, and login
 // those that reach its sshd.
 type visitor struct {
 	*beginner

@@ -25,7 +25,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// recorded is a host that says what stands in a file.
+// recordedHost is a host that answers commands with recorded output.
 type recorded map[string][]byte
 
 func (r recorded) Run(_ context.Context, _ io.Reader, argv ...string) ([]byte, error) {
@@ -38,7 +38,7 @@ func (r recorded) Run(_ context.Context, _ io.Reader, argv ...string) ([]byte, e
 func (recorded) Close() error     { return nil }
 func (r recorded) IP() netip.Addr { a, _ := netip.ParseAddr(string(r["at"])); return a }
 
-// scene is an archive: .env, what hosts say (TARGET: COMMAND), and homelab.yaml.
+// scene is an archive with a .env file, the output of hosts (TARGET: COMMAND), and homelab.yaml.
 type scene struct {
 	env   []byte
 	from  fromHosts
@@ -107,12 +107,12 @@ func uncommentSection(text []byte, sections ...string) []byte {
 	return b.Bytes()
 }
 
-// Each file of testdata/hosts is what hosts said, and the Spec that is made of it.
+// Each file of testdata/hosts has the output of hosts, and the Spec that is generated from it.
 func TestSpecFromHostsMatchesTheGoldens(t *testing.T) {
 	specGoldens(t, "testdata/hosts/*.txtar", func(a *txtar.Archive) []byte { return readScene(a).text(t) })
 }
 
-// A VM that is taken in as it is written fits the rest of the Spec.
+// The entry of a discovered VM fits the rest of the Spec without edits.
 func TestDiscoveredGuestsAreValidOnceUncommented(t *testing.T) {
 	archive, err := txtar.ParseFile("testdata/hosts/cluster.txtar")
 	if err != nil {
@@ -201,7 +201,7 @@ func TestInitAndImportWriteAVMAlike(t *testing.T) {
 	}
 }
 
-// What guests say of themselves is not where hlctl connects to, unless it is near.
+// hlctl connects to a guest's reported address only if the address is private, or in a network of the hosts.
 func TestOnlyAddressesNearTheHostsAreAskedForAnAPI(t *testing.T) {
 	archive, err := txtar.ParseFile("testdata/hosts/fresh.txtar")
 	if err != nil {
@@ -222,8 +222,7 @@ func TestOnlyAddressesNearTheHostsAreAskedForAnAPI(t *testing.T) {
 	}
 }
 
-// FuzzFromHosts: whatever a host says, the Spec that is made of it is a Spec, has that
-// host only and no guest, and holds nothing but printable text.
+// For any output of a host, the generated Spec is valid, has only that host and no guest, and contains only printable text.
 func FuzzFromHosts(f *testing.F) {
 	files, err := filepath.Glob("testdata/hosts/*.txtar")
 	if err != nil {
@@ -293,7 +292,7 @@ func FuzzFromHosts(f *testing.F) {
 			t.Fatalf("taken in: %v\n%s", err, text)
 		}
 
-		there := 2 + len(nodes) // the two counts, or the predecessor's
+		there := 2 + len(nodes) // the two counts, or the guests of the earlier Python tool
 		for _, h := range found.Hosts {
 			there += len(h.GetVms())
 		}

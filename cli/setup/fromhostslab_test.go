@@ -22,8 +22,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/node"
 )
 
-// labHost is a host of the lab behind an SSH server: Proxmox's programs are the
-// simulated ones, and what else is asked is played.
+// labHost is a host of the lab behind an SSH server. The lab simulates Proxmox's programs, and runCommand fakes the others.
 type labHost struct {
 	t   *testing.T
 	pve *pve.Host
@@ -97,8 +96,7 @@ func (h *labHost) qm(args ...string) {
 
 func (h *labHost) target() string { return "root@" + h.ssh.At() }
 
-// labFiles are all files of the lab with what is in them, but for what programs that read
-// write down too.
+// labFiles returns the contents of all files of the lab, except the files that read-only programs write too.
 func labFiles(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -110,7 +108,7 @@ func labFiles(t *testing.T, dir string) map[string]string {
 		if err != nil {
 			return err
 		}
-		if info.Size() > 1<<20 { // a disk, with nothing in it
+		if info.Size() > 1<<20 { // an empty disk
 			all[path] = fmt.Sprint(info.Size(), info.ModTime())
 			return nil
 		}
@@ -124,7 +122,7 @@ func labFiles(t *testing.T, dir string) map[string]string {
 	return all
 }
 
-// fleetOfHosts is a beginner with a cluster of three, of which two are named.
+// newInitRigWithHosts returns an initRig and a cluster of three hosts, of which the tests name two.
 func fleetOfHosts(t *testing.T) (f *beginner, hosts []*labHost, dir, identity string) {
 	dir = t.TempDir()
 	for i, name := range []string{"pve1", "pve2", "pve3"} {
@@ -194,7 +192,7 @@ func TestInitFromHosts(t *testing.T) {
 		h.ran = nil
 	}
 
-	// Again: the Spec is there, and nobody need be asked. Another file is filled anew.
+	// On a second run the Spec exists, so no host is read. For another output file, the hosts are read again.
 	clitest.Succeeds(t, f.run("", initFrom(identity, hosts[:2]...)...), "no host was read")
 	if len(hosts[0].ran) > 0 {
 		t.Errorf("ran %q, want nothing", hosts[0].ran)
@@ -261,7 +259,7 @@ func TestInitCreatesNothingIfAHostCannotBeRead(t *testing.T) {
 		clitest.Lacks(t, got.Err, "\x1b")
 
 		made := f.files()
-		delete(made, ".ssh/known_hosts") // that a key was accepted is remembered
+		delete(made, ".ssh/known_hosts") // an accepted host key is stored
 		if !slices.Equal(slices.Sorted(maps.Keys(made)), slices.Sorted(maps.Keys(nothing))) {
 			t.Errorf("%s: there is %q", c.what, slices.Sorted(maps.Keys(made)))
 		}

@@ -25,7 +25,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// beginner is a folder for hlctl init, which no controller answers for.
+// initRig is a folder for hlctl init, without a controller.
 type beginner struct {
 	*testing.T
 	dir string
@@ -58,7 +58,7 @@ func (f *beginner) runOn(t terminal.Terminal, in string, args ...string) clitest
 // nothingListens keeps the tests from connecting to the addresses of their guests.
 func nothingListens(context.Context, []netip.Addr) []discover.Answer { return nil }
 
-// files are all files below the folder with what is in them.
+// files returns the contents of all files below the folder.
 func (f *beginner) files() map[string]string {
 	f.Helper()
 	all := map[string]string{}
@@ -137,14 +137,14 @@ func TestInitIsIdempotent(t *testing.T) {
 		t.Errorf("want a valid Spec, got %v", faults)
 	}
 
-	// A mistyped address is not that of the controller there, whatever its name.
+	// A mistyped address does not match the existing controller, whatever the name is.
 	got = f.run("", "init", "home", "--controller", "pve1@192.0.2.11")
 	clitest.Fails(t, got, "not at 192.0.2.11:8401 but at 192.0.2.10:8401")
 	if got.Out != "" {
 		t.Errorf("stdout = %q, want none", got.Out)
 	}
 
-	// Its folder is on the controller's host now, and is not recreated.
+	// The controller's folder has moved to its host, and is not recreated.
 	if err := os.RemoveAll("conf/controller-pve1"); err != nil {
 		t.Fatal(err)
 	}
@@ -230,7 +230,7 @@ func TestInitTouchesNothingOfAnotherFleet(t *testing.T) {
 		t.Error("something was changed")
 	}
 
-	// A second fleet in a folder of its own: the context is added, and what is there stays.
+	// A second fleet in its own folder adds a context, and keeps the existing contexts.
 	got := init("away", "--dir", "other", "--out", "away.yaml")
 	clitest.Succeeds(t, got, "The current context is still home")
 	for name, text := range before {
@@ -299,7 +299,7 @@ func TestUnrecognisedEnvFileMakesNoSpec(t *testing.T) {
 	}
 }
 
-// What Windows PowerShell writes into a file has a mark in front, which nobody types.
+// Windows PowerShell starts a file with a byte order mark, which nobody can type.
 func TestUntypablePassphraseIsRefused(t *testing.T) {
 	for _, text := range []string{"\xff\xfea\x00\n\x00", "\xef\xbb\xbfhorse\n", "h\xfcrse\n"} {
 		f := newBeginner(t)

@@ -12,11 +12,10 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// update has the tests write their expected outputs again.
+// update makes the tests rewrite their golden files.
 var update = flag.Bool("update", false, "write the expected outputs again")
 
-// specGoldens makes a Spec of each archive that fits the pattern, and compares it with the
-// homelab.yaml at its end.
+// checkSpecGoldens generates a Spec from each archive that matches the pattern, and compares it with the archive's homelab.yaml.
 func specGoldens(t *testing.T, pattern string, of func(*txtar.Archive) []byte) {
 	t.Helper()
 	files, err := filepath.Glob(pattern)

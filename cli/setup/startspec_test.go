@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Each file of testdata/env is a .env file and the Spec that is made of it.
+// Each file of testdata/env has a .env file, and the Spec that is generated from it.
 func TestSpecFromAnEnvFileMatchesTheGoldens(t *testing.T) {
 	specGoldens(t, "testdata/env/*.txtar", func(a *txtar.Archive) []byte {
 		got := firstspec.Make("home", firstspec.ParseDotenv(a.Files[0].Data), nil)
@@ -58,8 +58,7 @@ func TestDotenvFileIsReadAndNotRun(t *testing.T) {
 	}
 }
 
-// FuzzDotenv: whatever is in a .env file, the Spec that is made of it is a Spec, and
-// holds nothing of a key that has no meaning there.
+// For any .env file, the generated Spec is valid, and contains nothing from unknown keys.
 func FuzzDotenv(f *testing.F) {
 	files, err := filepath.Glob("testdata/env/*.txtar")
 	if err != nil {

@@ -230,7 +230,7 @@ func (pr Printer) showLine(l line) {
 	pr.printSentence(l.mark, l.word, l.colour, l.text, l.lost)
 }
 
-// omitsStep reports whether a plan leaves out a step, because the guest's effect implies it.
+// omitsStep reports whether a printed plan omits a step, because the guest's effect implies it.
 func (pr Printer) omitsStep(g *group, s *homelabv1.Step) bool {
 	switch {
 	case pr.verbose, !action.Of(s.GetAction()).Routine, s == leadingStep(g.steps, g.effect), Destroys(s):

@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// choiceRow is a line of choices, with all that share it.
+// choiceRow is a line of automatically assigned values, with the subjects that share them.
 type choiceRow struct {
 	names   []string
 	values  []string
@@ -24,8 +24,8 @@ func (r *choiceRow) text() string {
 	return text
 }
 
-// choiceRows groups choices by their subject. A guest's host and addresses get a row of their own. Subjects with the same
-// other choices share one.
+// choiceRows groups the assigned values by their subject. A guest's host and addresses get a row of their own. Subjects whose
+// other values are the same share a row.
 func choiceRows(choices []*homelabv1.Choice) []*choiceRow {
 	type subject struct {
 		section, name string
@@ -94,7 +94,7 @@ func choiceText(c *homelabv1.Choice) string {
 	return c.GetKey() + " " + c.GetValue()
 }
 
-// shortNames lists names, and shortens three or more members of a count in a row.
+// shortNames lists names, and abbreviates three or more consecutive guests of a pool.
 func shortNames(names []string) string {
 	var parts []string
 	for i := 0; i < len(names); {
@@ -115,7 +115,7 @@ func shortNames(names []string) string {
 	return strings.Join(parts, ", ")
 }
 
-// showAssignedValues prints what a plan chooses for the keys that its Spec leaves open.
+// showAssignedValues prints the values that a plan assigns to the keys that its Spec leaves open.
 func (pr Printer) showAssignedValues(choices []*homelabv1.Choice) {
 	const indent = 16 // where the text of a step begins
 	if len(choices) == 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// Destroys reports whether a step destroys something for good. The rollback of a half-built VM and the removal of
+// Destroys reports whether a step destroys something permanently. The rollback of a half-built VM and the removal of
 // an image always do, even if the step's flag is not set.
 func Destroys(s *homelabv1.Step) bool {
 	return s.GetDestroys() || action.Of(s.GetAction()).AlwaysDestroys

@@ -24,7 +24,7 @@ import (
 type Lines struct {
 	Printer  Printer
 	Story    *RunState
-	whole    *RunState // has the columns and the hosts of guests if RunState is one of several parts; else nil
+	whole    *RunState // has the columns and the hosts of guests if State is one of several phases; else nil
 	mu       sync.Mutex
 	throttle Throttle
 	said     map[string]string      // by step: its last progress line, without durations

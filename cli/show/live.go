@@ -133,7 +133,7 @@ func (l *liveView) guestLine(g *Progress, now time.Time, width int) string {
 }
 
 // elapsedText formats the elapsed time with the duration from an earlier run. If that is unknown or exceeded, it shows
-// the limit instead.
+// the timeout instead.
 func elapsedText(elapsed, expected, limit time.Duration) string {
 	clock := terminal.Clock(elapsed)
 	switch {

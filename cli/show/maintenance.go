@@ -15,11 +15,11 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// Maintenance shows all parts of an update or a reboot as one run: lines for their events, and one report.
+// Maintenance shows all phases of an update or a reboot as one run: lines for their events, and one report.
 type Maintenance struct {
 	printer Printer
 	whole   *RunState
-	// rebooting is the host whose reboot has begun, until the part that waits for it has succeeded.
+	// rebooting is the host whose reboot has begun, until the phase that waits for it has succeeded.
 	rebooting *Progress
 	rebooted  map[*Progress]bool
 	reported  bool
@@ -38,14 +38,14 @@ func (pr Printer) NewMaintenance(p *homelabv1.Plan) *Maintenance {
 	return &Maintenance{printer: pr, whole: whole, rebooted: map[*Progress]bool{}}
 }
 
-// View returns the view of a part. It prints lines on a terminal too, because a live display leaves no trace of earlier parts.
+// View returns the view of a phase. It prints lines on a terminal too, because a live display leaves no trace of earlier phases.
 func (m *Maintenance) View(part *RunState) View {
 	lines := m.printer.newLines(part)
 	lines.whole = m.whole
 	return lines
 }
 
-// Add records a part that has ended. sum is nil if the part was cut off: then only what it has done counts.
+// AddPhase records a phase that has ended. sum is nil if the phase was interrupted: then only what it has done counts.
 func (m *Maintenance) Add(part *RunState, sum *homelabv1.Summary) {
 	succeeded := sum.GetContinues() || (sum != nil && ApplyExit(sum) == nil)
 	if succeeded && m.rebooting != nil {
@@ -60,7 +60,7 @@ func (m *Maintenance) Add(part *RunState, sum *homelabv1.Summary) {
 		machine.Done = append(machine.Done, slices.DeleteFunc(slices.Clone(g.Done), isDownload)...)
 		if slices.Contains(g.Done, homelabv1.Action_ACTION_REBOOT) || firstStepWith(g.working, homelabv1.Action_ACTION_REBOOT) != nil {
 			m.rebooting = machine
-			m.rebooted[machine] = false // an interrupted part is repeated
+			m.rebooted[machine] = false // an interrupted phase is repeated
 		}
 
 		if sum == nil {
@@ -85,7 +85,7 @@ func (m *Maintenance) Add(part *RunState, sum *homelabv1.Summary) {
 	whole.acted = whole.acted || part.acted
 }
 
-// Report prints the result of each machine, and the totals. sum is that of the part that gives the exit code.
+// Report prints the result of each machine, and the totals. sum is the summary of the phase that gives the exit code.
 func (m *Maintenance) Report(sum, remarks *homelabv1.Summary, took time.Duration) {
 	m.reported = true
 	m.formatResults()
@@ -139,7 +139,7 @@ func (m *Maintenance) formatResults() {
 	}
 }
 
-// noteUnfinished keeps the machines that an early end has left from counting as done.
+// noteUnfinished marks the machines that were not finished when the command stopped, so that they do not count as done.
 func (m *Maintenance) noteUnfinished() {
 	for _, g := range m.whole.guests {
 		switch {
@@ -154,7 +154,7 @@ func (m *Maintenance) noteUnfinished() {
 	}
 }
 
-// dropUntouched removes the machines of which nothing is to be said, and returns their number.
+// dropUntouched removes the machines that have nothing to report, and returns their number.
 func (m *Maintenance) dropUntouched() int {
 	whole := m.whole
 	before := len(whole.guests)

@@ -110,7 +110,7 @@ func (t *newGuests) remainingGroups(all []*group) []*group {
 	return rest
 }
 
-// otherChoices returns the choices that are shown beside the table: those for other guests.
+// otherChoices returns the assigned values of the guests that are not in the table. They are shown beside it.
 func (t *newGuests) otherChoices(all []*homelabv1.Choice) []*homelabv1.Choice {
 	if len(t.rows) == 0 {
 		return all

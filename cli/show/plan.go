@@ -22,7 +22,7 @@ type Printer struct {
 	brief   bool // standing notes take one line
 }
 
-// Verbose returns a Printer that, if on, also shows routine steps, and the steps and choices for new guests.
+// Verbose returns a Printer that, if on, also shows routine steps, and the steps and assigned values of new guests.
 func (pr Printer) Verbose(on bool) Printer { return Printer{Terminal: pr.Terminal, verbose: on} }
 
 // group holds the steps and notes of one guest. Without a guest, it holds those of a host or of the cluster.
@@ -85,7 +85,7 @@ func groupByGuest(p *homelabv1.Plan) []*group {
 	}
 	for _, n := range generalizeNotes(p.GetNotes()) {
 		if n.GetCause() == homelabv1.Cause_CAUSE_OTHER_CLUSTER {
-			continue // it stands above the plan
+			continue // the note is printed above the plan
 		}
 		g := at(n.GetGuest(), n.GetHost())
 		g.notes = append(g.notes, n)
@@ -227,7 +227,7 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	case p.GetForgetsCluster(): // next is a sentence about the second phase
 		line += "\n" + pr.Wrap(next, 0)
 	case len(p.GetNext().GetPreview().GetSteps())+len(p.GetNext().GetRecreates()) > 0:
-		defer pr.Printf("  %s\n", next) // the command carries out both parts
+		defer pr.Printf("  %s\n", next) // the command runs both phases
 	case len(line)+3+len(next) > pr.Columns:
 		line += "\n  " + next
 	default:

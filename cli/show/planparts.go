@@ -12,12 +12,12 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// phasesOf returns the parts of an update or a reboot that its first plan shows.
+// phasesOf returns the phases of an update or a reboot that its first plan shows.
 func phasesOf(p *homelabv1.Plan) []*homelabv1.Plan {
 	return append([]*homelabv1.Plan{p}, p.GetNext().GetParts()...)
 }
 
-// Joined returns the steps, notes, decisions and impacts of several parts as one plan.
+// MergePhases returns the steps, notes, decisions and impacts of several phases as one plan.
 func Joined(parts []*homelabv1.Plan) *homelabv1.Plan {
 	all := new(homelabv1.Plan)
 	for _, p := range parts {
@@ -29,7 +29,7 @@ func Joined(parts []*homelabv1.Plan) *homelabv1.Plan {
 	return all
 }
 
-// showPhases prints the parts of an update or a reboot as one plan, with one summary.
+// showPhases prints the phases of an update or a reboot as one plan, with one summary.
 func (pr Printer) showPhases(p *homelabv1.Plan) {
 	parts := phasesOf(proto.CloneOf(p))
 	if !pr.verbose {
@@ -84,11 +84,11 @@ func hasOnlyDownloads(steps []*homelabv1.Step) bool {
 	return len(steps) > 0 && !slices.ContainsFunc(steps, func(s *homelabv1.Step) bool { return !isDownload(s.GetAction()) })
 }
 
-// shortenRepeatedUpdates replaces a list of packages that an earlier part has shown. A removal is always spelled out.
+// shortenRepeatedUpdates replaces a list of packages that an earlier phase has shown. A removal is always spelled out.
 func shortenRepeatedUpdates(parts []*homelabv1.Plan) {
 	shownFor := map[string]string{}
 	for _, part := range parts {
-		earlier := maps.Clone(shownFor) // guests of one part share a block
+		earlier := maps.Clone(shownFor) // guests of one phase share a block
 		for _, s := range part.GetSteps() {
 			if !isInstall(s.GetAction()) || len(s.GetPackages().GetNames()) == 0 || len(s.GetPackages().GetRemovals()) > 0 {
 				continue

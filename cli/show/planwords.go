@@ -155,7 +155,7 @@ func stepPhrase(s *homelabv1.Step, retained bool) string {
 	return action.Name(s.GetAction())
 }
 
-// retainedDiskPhrase is phrase for a step on a retained system disk.
+// retainedDiskPhrase is stepPhrase for a step on a retained system disk.
 func retainedDiskPhrase(s *homelabv1.Step) string {
 	k := s.GetKept()
 	where := fmt.Sprintf("VM %d (%s on %s)", k.GetVmid(), human.Size(k.GetSizeBytes()), k.GetStorage())
@@ -237,7 +237,7 @@ func Renames(p *homelabv1.Plan) bool {
 	return slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return action.VariantOf(s).Renames() })
 }
 
-// TakesBack reports whether a plan takes a guest back.
+// ReclaimsGuest reports whether a plan reclaims a guest's VM.
 func TakesBack(p *homelabv1.Plan) bool {
 	return slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return action.VariantOf(s) == action.TakeBack })
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 )
 
-// NewRecordedRunState returns the RunState for a run that is read from its record. That has no plan, so the RunState learns the steps
+// NewRecordedRunState returns the RunState for a run that is read from its record. A record has no plan, so the RunState learns the steps
 // and the notes from the events.
 func NewRecordedRunState() *RunState {
 	s := NewRunState(nil)

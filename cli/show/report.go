@@ -75,7 +75,7 @@ func (s *RunState) specLabel() string {
 	return "Spec " + s.spec + ": "
 }
 
-// showRemarks prints what a summary says about applications. The last part of a goal does that for all.
+// showRemarks prints what a summary says about applications. The last phase of a goal prints the remarks of all phases.
 func (pr Printer) showRemarks(sum *homelabv1.Summary) {
 	if sum.GetContinues() {
 		return
@@ -259,7 +259,7 @@ func verdictText(s *RunState, sum *homelabv1.Summary) string {
 	case s.onlyWaits():
 		return text + ": run the command again later."
 	case len(s.guests) > 0 && sum.GetFailed()+sum.GetSkipped()+sum.GetRefused() > 0:
-		return text + ": see the reasons above." // each says what helps, and that may be another command
+		return text + ": see the reasons above." // each reason has its own fix, which may be another command
 	}
 	return text + "."
 }

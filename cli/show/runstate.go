@@ -23,11 +23,11 @@ import (
 type RunState struct {
 	// Snapshot is the name of the etcd snapshot that the run restores; empty for other runs.
 	Snapshot string
-	// Tried are the repairs that earlier parts of the same apply tried in vain, by guest.
+	// Tried are the repairs that earlier phases of the same apply tried without success, by guest.
 	Tried map[string][]string
 	// Shown is the plan that the user has just read, or nil. The report does not repeat its warnings.
 	Shown     *homelabv1.Plan
-	spec      string // its name, if the fleet has several
+	spec      string // the Spec's name, if the fleet has several
 	mu        sync.Mutex
 	guests    map[string]*Progress
 	order     []string
@@ -68,7 +68,7 @@ type Progress struct {
 	begun, end  time.Time
 	Done        []homelabv1.Action
 	stepTimes   []stepTime
-	result      string // what several parts have done together; empty for one run
+	result      string // what several phases have done together; empty for one run
 	failed      string
 	note        string // why the guest was left alone: skipped, refused, busy or waiting
 	noteText    string
@@ -205,7 +205,7 @@ func (s *RunState) ensureProgress(key string, empty Progress) *Progress {
 	return g
 }
 
-// name returns the label of g's line.
+// name returns the label of p's line.
 func (p *Progress) name() string {
 	return cmp.Or(p.image, subjectName(p.Guest, p.host, p.Steps))
 }

@@ -9,7 +9,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// TestOneStateIsOneLine: how long it has lasted is no other state.
+// Two progress texts that differ only in a duration describe the same state.
 func TestOneStateIsOneLine(t *testing.T) {
 	s := NewRunState(&homelabv1.Plan{Steps: []*homelabv1.Step{{Id: "soak/pve1/k3s-1", Guest: "k3s-1", Host: "pve1", Action: homelabv1.Action_ACTION_SOAK}}})
 	for _, tc := range []struct {

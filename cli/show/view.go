@@ -6,7 +6,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// View shows a run: as JSON lines, as plain lines, or as a live display. Event gets each event after the RunState did,
+// View shows a run: as JSON lines, as plain lines, or as a live display. ShowEvent gets each event after the RunState has recorded it,
 // and whether the event changed anything visible.
 type View interface {
 	Event(e *homelabv1.Event, changed bool)

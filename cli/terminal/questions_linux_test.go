@@ -16,7 +16,7 @@ func TestSecretPromptRestoresEchoAfterCtrlC(t *testing.T) {
 	if err != nil {
 		t.Skipf("no terminal can be had here: %v", err)
 	}
-	defer keys.Close() // which ends the reading of it, too
+	defer keys.Close() // this also stops the pending read
 	shows := func() bool {
 		state, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS)
 		if err != nil {

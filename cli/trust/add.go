@@ -43,7 +43,7 @@ type accessDoc struct {
 	Config   string  `json:"config"`
 	Cert     string  `json:"cert"`
 	Key      string  `json:"key"`
-	// Revoke is the argument of hlctl trust revoke that ends the access.
+	// Revoke is the argument of hlctl trust revoke that revokes the access.
 	Revoke string `json:"revoke"`
 }
 

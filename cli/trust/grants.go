@@ -32,7 +32,7 @@ func grantsOf(resp *controllerv1.RevokeCertificateResponse) []grant {
 	return all
 }
 
-// beyondRevocation lists what an admin may have, and no revocation ends.
+// beyondRevocation lists the access that an admin may still have after a revocation.
 const beyondRevocation = `The revocation does not affect:
   - kubeconfigs, k3s tokens or backups that this admin fetched (see SECURITY.md)
   - the admin's key in sshKeys; remove it from the Spec, then run: hlctl apply
@@ -40,7 +40,7 @@ const beyondRevocation = `The revocation does not affect:
   - the admin's changes to guests and hosts; to list the commands: hlctl audit
 `
 
-// printGrants says what has ended with an admin, and what has not. It prints nothing for other roles.
+// printGrants says what was revoked together with an admin, and what was not. It prints nothing for other roles.
 func printGrants(out io.Writer, resp *controllerv1.RevokeCertificateResponse) {
 	if admin := resp.GetRemainingAdmin(); admin != "" {
 		fmt.Fprintf(out, "%s has another certificate, so their sessions and tokens remain valid.\nTo revoke them all: hlctl trust revoke %[1]s\n", admin)

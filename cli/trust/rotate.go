@@ -380,7 +380,7 @@ func (r *rotation) reportSubjects(subjects []*controllerv1.TrustHolder) {
 }
 
 // renewUserCertificate signs a certificate for the user's key with the new root. Before that certificate replaces the old one,
-// renew tries it at every controller, while it trusts only the new root.
+// it is tested at every controller, with only the new root trusted.
 func (r *rotation) renewUserCertificate(ctx context.Context, next *pki.CA, bundle []byte) error {
 	creds, err := rpc.LoadTLS(r.c.CA, r.c.Cert, r.c.Key)
 	if err != nil {

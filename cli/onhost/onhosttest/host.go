@@ -22,8 +22,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// PowerFails is where the power can fail: the controller has given a certificate, and it
-// is not written yet.
+// PowerFails, as the value of DisconnectAt, cuts the power after the controller has issued a certificate and before it is written.
 const PowerFails = "power"
 
 // Host is a host behind a real SSH server. Its fields may be changed under Lock, and
@@ -34,40 +33,37 @@ type Host struct {
 	Missing        []string          // programs that are not there
 	Files, Modes   map[string]string // by path
 	Units          map[string]*Unit
-	// Installed is the package's version, empty when it is not; Half is one that dpkg did
-	// not get to its end.
+	// Installed is the package's version, or empty. HalfInstalled means that dpkg did not finish installing it.
 	Installed string
 	Half      bool
-	// Off is a host without power.
+	// Off means that the host has no power.
 	Off bool
-	// Calls are what was run on it: a file that is put as put PATH MODE, dpkg without what
-	// is around it.
+	// Calls are the commands that ran on the host. An upload is recorded as put PATH MODE, and dpkg without its wrapper script.
 	Calls [][]string
 
-	// PortsClosed is why Proxmox's firewall lets nobody reach our daemons; empty if it does.
+	// PortsClosed says why Proxmox's firewall blocks our daemons. It is empty if the ports are open.
 	PortsClosed string
 
-	// Fails are programs that do nothing and say why, by the first words of their line.
+	// Fails maps the first words of a command line to an error message. Such a command fails and changes nothing.
 	Fails map[string]string
-	// Sick are versions whose daemons end for good as soon as they begin (exit code 78).
+	// BrokenVersions are versions whose daemons fail permanently at startup (exit code 78).
 	Sick map[string]bool
-	// CutAt cuts the connection when the program with these first words has worked, or has
-	// the power fail there.
+	// DisconnectAt cuts the connection after the command with these first words has run. See also PowerFails.
 	CutAt string
 	// Before is called before each program, without the lock.
 	Before func(argv []string)
-	// Enrol is the controller that gives certificates.
+	// Enrol stands in for the controller that issues certificates.
 	Enrol func(token string, key crypto.PublicKey) (cert []byte, is pki.Token, err error)
 
-	leftovers string // the version of which only the configuration is there
+	leftovers string // the removed version whose configuration is still there
 	journal   map[string][]string
 	done      []string
 }
 
-// Unit is a service.
+// Unit is the state of a systemd service.
 type Unit struct{ Active, Enabled, Failed bool }
 
-// Start begins a host at 127.0.0.1 on which nothing of ours is. It ends with the test.
+// Start starts a host at 127.0.0.1 without our package. The host stops at the end of the test.
 func Start(t testing.TB, hostname string) *Host {
 	t.Helper()
 	h := &Host{
@@ -81,10 +77,10 @@ func Start(t testing.TB, hostname string) *Host {
 	return h
 }
 
-// Target is root@IP:PORT.
+// Target returns root@IP:PORT.
 func (h *Host) Target() string { return "root@" + h.At() }
 
-// Know makes the host's key known to who has that home.
+// AddToKnownHosts adds the host's key to known_hosts in a home folder.
 func (h *Host) Know(t testing.TB, home string) {
 	t.Helper()
 	file := filepath.Join(home, ".ssh", "known_hosts")
@@ -102,7 +98,7 @@ func (h *Host) Know(t testing.TB, home string) {
 	}
 }
 
-// PowerOff takes the host's power away.
+// PowerOff powers the host off.
 func (h *Host) PowerOff() {
 	h.Lock()
 	h.Off = true
@@ -110,13 +106,13 @@ func (h *Host) PowerOff() {
 	h.Stop()
 }
 
-// Deb is the package of a version.
+// Deb returns the contents of the fake package of a version.
 func Deb(version string) string { return "!<arch>\nhomelab " + version }
 
-// Program is the version that the programs of a package say they are.
+// ProgramVersion returns the version that the programs of a package report.
 func Program(version string) string { return "v" + version }
 
-// Have has the package of a version on the host, and an agent of the host's name at work.
+// InstallAgent installs the package of a version, and starts an agent with the host's name.
 func (h *Host) Have(version string) {
 	h.Lock()
 	defer h.Unlock()
@@ -129,7 +125,7 @@ func (h *Host) Have(version string) {
 	*h.Units[onhost.AgentService] = Unit{Active: true, Enabled: true}
 }
 
-// HaveController has a controller at work on it.
+// InstallController configures and starts a controller on the host.
 func (h *Host) HaveController(name string) {
 	h.Lock()
 	defer h.Unlock()
@@ -137,11 +133,10 @@ func (h *Host) HaveController(name string) {
 	*h.Units[onhost.ControllerService] = Unit{Active: true, Enabled: true}
 }
 
-// Daemon is one of our daemons as others see it. Its version is empty unless it runs, its
-// serial number is that of its certificate.
+// Daemon is one of our daemons as its peers see it. Version is empty unless the daemon runs. Serial is that of its certificate.
 type Daemon struct{ Name, Serial, Version string }
 
-// Daemon says how the daemon of a service is seen.
+// Daemon returns the daemon of a service.
 func (h *Host) Daemon(service string) (d Daemon) {
 	h.Lock()
 	defer h.Unlock()
@@ -156,7 +151,7 @@ func (h *Host) Daemon(service string) (d Daemon) {
 	return d
 }
 
-// Ran are the programs that were run and change something, since the last time.
+// TakeMutatingCalls returns the mutating commands that ran since its last call.
 func (h *Host) Ran() (list []string) {
 	h.Lock()
 	defer h.Unlock()
@@ -174,8 +169,7 @@ func (h *Host) Ran() (list []string) {
 	return list
 }
 
-// Done is what became of the package since the last time, and that its daemons were ended
-// for good.
+// TakePackageChanges returns what happened to the package since its last call, including whether the daemons were disabled.
 func (h *Host) Done() string {
 	h.Lock()
 	defer h.Unlock()
@@ -184,7 +178,7 @@ func (h *Host) Done() string {
 	return text
 }
 
-// Everything is all that the host was asked, and all that is in its files.
+// DumpCallsAndFiles returns all commands that the host received, and the contents of all its files.
 func (h *Host) Everything() string {
 	h.Lock()
 	defer h.Unlock()
@@ -241,7 +235,7 @@ func (h *Host) run(c remotetest.Command) int {
 	return f.code
 }
 
-// fault is a program's end with another code than 1.
+// exitError is a program's failure with an exit code other than 1.
 type fault struct {
 	code int
 	text string
@@ -249,8 +243,8 @@ type fault struct {
 
 func (f fault) Error() string { return f.text }
 
-// commandWords are a command line as it is remembered. One that depends on the host's language is
-// an error, and a dpkg that ends with the connection.
+// commandWords returns a command line in the form of Calls. It returns an error for a command that depends on the host's locale, and for
+// a dpkg that would not survive a lost connection.
 func commandWords(c remotetest.Command) ([]string, error) {
 	if file, mode, _, ok := c.Put(); ok {
 		return []string{"put", file, mode}, nil

@@ -110,7 +110,7 @@ func (h *Host) query() (string, error) {
 	return "", errors.New("dpkg-query: no packages found matching homelab")
 }
 
-// dpkg is dpkg with the package's scripts: what runs is restarted, and nothing else.
+// dpkg simulates dpkg with the package's scripts, which restart only the running services.
 func (h *Host) dpkg(verb, what string) (string, error) {
 	said := ""
 	switch verb {
@@ -153,7 +153,7 @@ func (h *Host) dpkg(verb, what string) (string, error) {
 	return said, nil
 }
 
-// purge removes what is ours, but for the key that opens guests.
+// purge removes our files, except the SSH key for the guests.
 func (h *Host) purge() (said string) {
 	for f, text := range h.Files {
 		if !strings.HasPrefix(f, "/etc/homelab/") && !strings.HasPrefix(f, "/var/lib/hl-") {
@@ -231,8 +231,7 @@ func (h *Host) startService(name string) error {
 
 func stateDir(role string) string { return "/var/lib/hl-" + role + "/" }
 
-// enrol is enrol of hl-agent or hl-controller: the key that is there is kept, and the
-// certificate comes last.
+// enrol simulates enrol of hl-agent or hl-controller. It keeps an existing key, and writes the certificate last.
 func (h *Host) enrol(role string, args []string, token string) (string, error) {
 	dir := stateDir(role)
 	wellFormed := len(args) >= 4 && args[0] == "--controller" && args[2] == "--token" && args[3] == "-"
@@ -263,7 +262,7 @@ func (h *Host) enrol(role string, args []string, token string) (string, error) {
 	return "enrolled as " + is.String() + "\n", nil
 }
 
-// ensureKey returns the public half of the key in a file, which is made if it is not there.
+// ensureKey returns the public half of the key in a file, and creates the file if it is missing.
 func (h *Host) ensureKey(file string) (crypto.PublicKey, error) {
 	if h.Files[file] == "" {
 		key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

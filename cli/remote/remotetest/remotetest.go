@@ -30,11 +30,11 @@ type Server struct {
 	*sshtest.Server
 	// Run handles a command and returns its exit code. `id -u` is answered without it.
 	Run func(Command) int
-	// UID is who one is there; 0 unless it is changed.
+	// UID is the user id after the login. The default is 0.
 	UID string
 }
 
-// Start begins a server on 127.0.0.1 that ends with the test; no keys makes one.
+// Start starts a server on 127.0.0.1 that stops at the end of the test. Without keys, it generates a host key.
 func Start(t testing.TB, keys ...ssh.Signer) *Server {
 	t.Helper()
 	s := &Server{Server: sshtest.Start(t, keys...), UID: "0"}
@@ -44,8 +44,7 @@ func Start(t testing.TB, keys ...ssh.Signer) *Server {
 	return s
 }
 
-// Identity writes a new private key file, with a passphrase unless it is empty, and
-// lets it in.
+// NewIdentityFile writes a new private key file, and authorizes the key on the server. passphrase may be empty.
 func (s *Server) Identity(t testing.TB, passphrase string) (file string) {
 	t.Helper()
 	_, private, err := ed25519.GenerateKey(rand.Reader)
@@ -97,8 +96,8 @@ func (s *Server) run(c sshtest.Command) int {
 	return run(Command{Argv: argv, Stdin: c.Stdin, Stdout: c.Stdout, Stderr: c.Stderr})
 }
 
-// Put says which file a command puts, when it is one of Host.Put: its content is the
-// input, of that many bytes if all of it arrives.
+// ParsePut reports whether a command is an upload by Host.Put, and returns its arguments. The command's input is the file's content,
+// which has size bytes if the upload is complete.
 func (c Command) Put() (path, mode, size string, ok bool) {
 	if len(c.Argv) != 7 || c.Argv[0] != "sh" || !strings.Contains(c.Argv[2], ".hlctl.XXXXXXXX") {
 		return "", "", "", false
@@ -106,8 +105,8 @@ func (c Command) Put() (path, mode, size string, ok bool) {
 	return c.Argv[4], c.Argv[5], c.Argv[6], true
 }
 
-// splitShellWords splits a line as a shell does that expands nothing: what would be expanded is
-// an error, since nobody who asks a host for something wants that.
+// splitShellWords splits a line as a shell does. It returns an error for anything that a shell would expand, because no caller
+// intends an expansion.
 func splitShellWords(line string) ([]string, error) {
 	var list []string
 	var word strings.Builder
@@ -153,5 +152,5 @@ func NewKey(t testing.TB) ssh.Signer { return sshtest.NewKey(t) }
 // Line formats a key as in authorized_keys.
 func Line(key ssh.PublicKey) string { return sshtest.Line(key) }
 
-// Print is a key's fingerprint.
+// Fingerprint returns a key's SHA-256 fingerprint.
 func Print(key ssh.PublicKey) string { return ssh.FingerprintSHA256(key) }

@@ -22,7 +22,7 @@ type probe struct {
 	fix   remediation.Way
 }
 
-// tryNetwork ends at the first probe that fails.
+// tryNetwork runs the probes, and stops at the first that fails.
 func (k Kubectl) tryNetwork(ctx context.Context, pods []k3s.PodState, dnsNode string) Result {
 	out, err := k.runWithRetries(ctx, k3s.ShowPodNetwork(pods[0].Name))
 	if err != nil {
@@ -44,15 +44,15 @@ func (k Kubectl) tryNetwork(ctx context.Context, pods []k3s.PodState, dnsNode st
 	return Result{Verdict: Passed, Text: fmt.Sprintf("pods on %d nodes exchange packets of %d bytes, and resolve a Service", len(pods), mtu)}
 }
 
-// podUnreachableResult is the result when a command did not get to its pod. It travels from the server to the kubelet, over the
-// network of the Nodes.
+// podUnreachableResult returns the result for a command that did not reach its pod. A command travels from the server to the kubelet,
+// over the network of the Nodes.
 func podUnreachableResult(node string, err error) Result {
 	result := kubectlFailureResult("run a command in the pod on "+node, err)
 	result.WayOut = remediation.Manual("check that the server can reach that node, including with full-size packets (networks.NAME.mtu)")
 	return *result
 }
 
-// probes returns all small transfers, then all large ones, then the questions to DNS. So each Node sends and receives
+// probes returns all small transfers, then all large ones, then the DNS queries. So each Node sends and receives
 // full-size packets.
 func probes(pods []k3s.PodState, mtu int, service, dnsNode string) []probe {
 	var small, large, dns []probe
@@ -72,7 +72,7 @@ func probes(pods []k3s.PodState, mtu int, service, dnsNode string) []probe {
 			remediation.Edit("networks.NAME.mtu", "", "set networks.NAME.mtu to the smallest MTU between the hosts, or raise that MTU on their bridges and switches"),
 		})
 
-		// A question that stays on its Node does not cross the VXLAN.
+		// A DNS query that stays on its Node does not cross the VXLAN.
 		way := remediation.Manual("allow UDP between the pods; if it is allowed, suspect wrong checksums, and try in each guest: ethtool -K flannel.1 tx-checksum-ip-generic off")
 		if p.Node == dnsNode {
 			way = remediation.Manual("check that no firewall in the guest's image blocks the networks of pods and Services")

@@ -1,7 +1,7 @@
-// Package podnet is the row "pod network" of hlctl selftest. Nodes are Ready while their pods cannot reach each other,
-// so it starts a pod on each Node and tries: small packets, full-size packets, and DNS.
+// Package podnet is the row "pod network" of hlctl selftest. Nodes can be Ready while their pods cannot reach each other,
+// so it starts a pod on each Node and tests small packets, full-size packets, and DNS.
 //
-// It only types kubectl commands. The caller provides the cluster, and the way to one of its servers.
+// It only runs kubectl commands. The caller provides the cluster, and access to one of its servers.
 package podnet
 
 import (
@@ -87,7 +87,7 @@ func (k Kubectl) run(ctx context.Context, stdin []byte, args []string) ([]byte, 
 	return k(ctx, stdin, args...)
 }
 
-// kubectlFailureResult is the result of a kubectl command that failed. It says nothing about the pod network.
+// kubectlFailureResult returns the result for a kubectl command that failed. The result says nothing about the pod network.
 func kubectlFailureResult(what string, err error) *Result {
 	return &Result{Failed, "cannot " + what + ": " + oneLine(err.Error()), remediation.Manual("look for that error in the log of k3s, and run the test again")}
 }

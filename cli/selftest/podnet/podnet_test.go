@@ -28,8 +28,8 @@ type cluster struct {
 	dnsAfter   time.Duration // until then, CoreDNS is being created
 	warnings   string
 	noHelper   bool
-	fails, say string // the commands that match the pattern fails end with that error, or hang without one
-	recovers   bool   // only the first of them does
+	fails, say string // commands that match the pattern fails return the error say, or hang if say is empty
+	recovers   bool   // only the first matching command fails
 
 	began time.Time
 	pods  []string

@@ -59,7 +59,7 @@ func (k Kubectl) listPods(ctx context.Context, list []string) (ready, waiting []
 	return ready, waiting, err
 }
 
-// whyNotReady is the result for a pod whose time is up.
+// notReadyResult returns the result for a pod that was not ready before the timeout.
 func (k Kubectl) whyNotReady(ctx context.Context, what string, p k3s.PodState) *Result {
 	warnings, _ := k.run(ctx, nil, k3s.PodWarnings(p.Namespace, p.Name)) // without them, the pod's state is still a cause
 	detail := p.Message + " " + string(warnings)
