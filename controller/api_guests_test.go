@@ -36,7 +36,7 @@ func (r *running) resumeNow(t *testing.T, guest string) string {
 	return resp.GetText()
 }
 
-// whyEvents is what Why tells, as kind and text.
+// whyEvents returns the kind and text of each entry in the response of Why.
 func (r *running) whyEvents(t *testing.T, guest string) (entries []string, now *controllerv1.GuestStatus) {
 	t.Helper()
 	resp, err := r.viewer.Why(t.Context(), &controllerv1.WhyRequest{Guest: guest})
@@ -49,8 +49,7 @@ func (r *running) whyEvents(t *testing.T, guest string) (entries []string, now *
 	return entries, resp.GetNow()
 }
 
-// inOrder fails the test unless all parts are found in the entries, one after the
-// other.
+// mustContainInOrder fails the test unless the entries contain all parts in that order.
 func inOrder(t *testing.T, entries []string, parts ...string) {
 	t.Helper()
 	i := 0
@@ -149,7 +148,7 @@ func TestRepairOfGuestThatNeverRecoversIsSuspendedWithOneNotice(t *testing.T) {
 	c := newAppliedCluster(t, f)
 	f.stopSecondServer()
 
-	// The third making in a row came to nothing.
+	// The third recreation in a row has failed.
 	rec, err := c.Store.Guests.Change(t.Context(), nil, "k3s-2", func(g *records.Guest) error {
 		g.Generation = 4
 		g.ReadyAt = time.Time{}

@@ -348,7 +348,7 @@ func TestCtrlCCancelsStepsThatOnlyWait(t *testing.T) {
 	}
 
 	c.apply(ctx, fleettest.Spec(1), "", true)
-	c.reconciler.Wait() // for ever, when the wait is not given up
+	c.reconciler.Wait() // blocks forever unless the waiting step is cancelled
 	runs, err := c.client.ListRuns(t.Context(), &controllerv1.ListRunsRequest{})
 	if err != nil {
 		t.Fatalf("ListRuns: %v", err)

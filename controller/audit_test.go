@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// auditEntries is what the audit says, oldest first, without what is random in it. The end
-// of a call is written before its answer, but a stream's end is not waited for.
+// auditEntries returns the audit log, oldest first, without its random values. The end of a unary call is logged
+// before its response, but the end of a stream may be logged later.
 func (r *running) auditEntries(t *testing.T, n int) []*controllerv1.AuditEntry {
 	t.Helper()
 	for deadline := time.Now().Add(10 * time.Second); ; {

@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/config"
 )
 
-// certificateLife is the default lifetime of a certificate. shortestLife is the minimum, which tests use: a shorter
-// certificate would be renewed all the time.
+// defaultCertLifetime is the default lifetime of a certificate. minCertLifetime is the minimum, which tests use: a
+// shorter certificate would be renewed all the time.
 const (
 	certificateLife = 90 * 24 * time.Hour
 	shortestLife    = 5 * time.Second

@@ -23,7 +23,7 @@ fleetKey: fleet.key
 state: state
 `
 
-// loadConfigText reads a configuration from a file of its own, and gives its folder too.
+// loadConfigText writes text to a temporary file, and returns the loaded configuration and the file's folder.
 func loadConfigText(t *testing.T, text string) (Config, string, error) {
 	t.Helper()
 	dir := t.TempDir()

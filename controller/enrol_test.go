@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// giver gives everybody the certificate of c2.
+// fakeEnrolServer issues the certificate of c2 to every caller.
 type giver struct {
 	trustv1.UnimplementedEnrolServiceServer
 	ca    *pki.CA

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// specWithRepairPolicy is withDisk with the policy repair, and without patience.
+// specWithRepairPolicy returns specWithDataDisk with the policy repair, and without the usual wait before a repair.
 func specWithRepairPolicy() []byte {
 	return bytes.Replace(withDisk(), []byte("onUnhealthy: recreate"), []byte("onUnhealthy: repair\n  timeouts: {boot: 1ms, unwellAfter: 1ms}"), 1)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// volumes are a VM's disks as its configuration names them.
+// volumes returns the VM's disks with the names from its configuration.
 func (vm *fakeVM) volumes() []*homelabv1.Volume {
 	var list []*homelabv1.Volume
 	for i, slot := range slices.Sorted(maps.Keys(vm.disks)) {
@@ -22,7 +22,7 @@ func (vm *fakeVM) volumes() []*homelabv1.Volume {
 	return list
 }
 
-// dataDisks are a VM's disks as its configuration sizes them.
+// dataDisks returns the VM's disks with the sizes from its configuration.
 func (vm *fakeVM) dataDisks() []*homelabv1.Disk {
 	var list []*homelabv1.Disk
 	for _, slot := range slices.Sorted(maps.Keys(vm.disks)) {
@@ -31,7 +31,7 @@ func (vm *fakeVM) dataDisks() []*homelabv1.Disk {
 	return list
 }
 
-// checkSameVM refuses another VM than the one that is meant.
+// checkSameVM returns an error unless the VM has the given identity.
 func checkSameVM(vm *fakeVM, id *homelabv1.Identity) error {
 	if vm != nil && (vm.id.GetUuid() != id.GetUuid() || vm.id.GetMark() != id.GetMark()) {
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is another one", id.GetVmid())
@@ -39,14 +39,14 @@ func checkSameVM(vm *fakeVM, id *homelabv1.Identity) error {
 	return nil
 }
 
-// carryMore does the steps that take something away, or bring it back. known is
-// false for others. The fleet's mutex is held.
+// executeLifecycleStep executes the steps that remove or restore something. known is false for other steps. The
+// fleet's mutex is held.
 func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResult, change func(string, ...string)) (known bool, err error) {
 	f := a.f
 	s := req.GetStep()
 	id := req.GetWant().GetIdentity()
 	vm := a.vms[id.GetVmid()]
-	if len(req.GetImagePeers()) > 0 && req.GetSnapshot() != nil && s.GetThrough() != "" { // a copy of another host's
+	if len(req.GetImagePeers()) > 0 && req.GetSnapshot() != nil && s.GetThrough() != "" { // a copy of another host's snapshot
 		a.keepSnapshot(req.GetSnapshot(), req.GetKeepSnapshots())
 		result.Learned.Snapshot = req.GetSnapshot()
 		return true, nil
@@ -182,7 +182,7 @@ func (f *fakeFleet) powerOff(vm *fakeVM) {
 	f.unserved(vm)
 }
 
-// unserved is a node as the others see it when nothing in it answers.
+// markNodeDown makes the cluster see the VM's node as unresponsive.
 func (f *fakeFleet) unserved(vm *fakeVM) {
 	if n := f.nodes[vm.k3s]; n != nil {
 		n.Ready = noFact()

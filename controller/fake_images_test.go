@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// carryImage does a step about an image or a template. The fleet's mutex is held.
+// executeImageStep executes a step on an image or a template. The fleet's mutex is held.
 func (a *fakeAgent) carryImage(req *agentv1.RunRequest, result *agentv1.StepResult, change func(string, ...string)) ([]*homelabv1.Event, error) {
 	f := a.f
 	s := req.GetStep()
@@ -46,8 +46,7 @@ func (a *fakeAgent) ResolveImage(context.Context, *agentv1.ResolveImageRequest) 
 	return &agentv1.ResolveImageResponse{Sha256: a.f.source}, nil
 }
 
-// fetch gives the host the image that is asked for: what a peer holds, else what
-// the source has now.
+// fetchImage gives the host the requested image: a peer's copy, or else the source's current file.
 func (a *fakeAgent) fetch(req *agentv1.RunRequest, result *agentv1.StepResult, change func(string, ...string)) ([]*homelabv1.Event, error) {
 	f := a.f
 	want := req.GetImage().GetSha256()

@@ -21,7 +21,7 @@ const (
 	newKernel   = "6.14.8-2-pve"
 )
 
-// What a host that is off gives to a step, and to a question. gRPC would repeat a question after ErrUnavailable, in real time.
+// The errors of a powered-off host for a step and for a query. gRPC would retry a query after ErrUnavailable, in real time.
 var (
 	errHostOff  = errdefs.Errorf(errdefs.ErrUnavailable, "no route to host")
 	errNoAnswer = errors.New("no route to host")
@@ -43,7 +43,7 @@ type fakeSystem struct {
 	running    string // empty: firstKernel
 	boots      int
 	pinned     bool
-	asks       bool // for a reboot, as dbus does
+	asks       bool // as after an update of dbus
 	unneeded   []string
 	obstacle   string
 	busy       string // why a host cannot reboot

@@ -29,16 +29,16 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// fakeFleet is a whole fleet of agents that behave, and the cluster that their guests form.
+// fakeFleet is a fleet of fake agents, and the cluster that their guests form.
 type fakeFleet struct {
 	snapshots int         // how many were taken
 	prepared  chan string // gets the host of each call of Prepare
 	*fleettest.Fleet
 	fail func(*homelabv1.Step) error // why an agent cannot carry a step out; may be nil
-	// waits says whether a step only waits, and for ever; nil: none does.
+	// waitsForever reports whether a step only waits, and never ends; may be nil.
 	waits func(*homelabv1.Step) bool
 
-	// at is called before and after each step is carried out, with no lock held.
+	// stepHook is called before and after each step is executed, with no lock held.
 	at func(when, host string, s *homelabv1.Step)
 	// tune changes a controller before it serves; nil changes nothing.
 	tune func(*Controller)
@@ -46,7 +46,7 @@ type fakeFleet struct {
 	// wrap returns what serves in place of an agent; may be nil.
 	wrap func(*fakeAgent) agentv1.AgentServiceServer
 
-	// channels is the channel server as a host reaches it; nil: agents know no such call.
+	// channels simulates the channel server for a host. If it is nil, agents do not implement the call.
 	channels func(host, channel string) (string, error)
 
 	// describes says that agents report the hardware of VMs.
@@ -68,7 +68,7 @@ type fakeFleet struct {
 
 	clock             fakeClock
 	writesNetworkData atomic.Bool
-	observed          atomic.Int64 // how often an agent was asked what it sees
+	observed          atomic.Int64 // the number of Observe calls
 
 	mu      sync.Mutex
 	agents  map[string]*fakeAgent
@@ -76,18 +76,18 @@ type fakeFleet struct {
 	members map[string]*homelabv1.EtcdMember // by node
 	inits   int
 	joins   int // how many nodes have ever joined
-	calls   int // changing calls
+	calls   int // the number of calls that changed something
 	steps   []string
 	reboots []string // the hosts that a step has rebooted
-	source  string   // the digest of what images' addresses have now; empty: what is asked for
-	fault   string   // why they give none
-	read    int      // how often one was read
-	// mayLeave is what agents say before a server is stopped; nil: they know no such call.
+	source  string   // the digest of the file that image URLs serve now; empty: the requested digest
+	fault   string   // why image URLs serve no file
+	read    int      // how often an image URL was read
+	// mayLeave is the agents' response before a server is stopped. If it is nil, agents do not implement the call.
 	mayLeave      *homelabv1.Fact
 	token         string // the cluster's; empty: k3sToken
-	kubeSystem    string // the uid of its namespace; empty: it is not told
+	kubeSystem    string // the UID of the namespace kube-system; empty: not reported
 	kubeSystemAt  time.Time
-	keeps         bool                  // VMs have system disks, and agents keep them
+	keeps         bool                  // VMs have system disks, and agents retain them
 	manifests     []*homelabv1.Manifest // on every server
 	serversReturn bool                  // a server that was stopped is healthy after its join
 	bootID        string                // empty: the agents are too old to be inspected
@@ -158,7 +158,7 @@ func (a *fakeAgent) KeepBackup(stream agentv1.AgentService_KeepBackupServer) err
 	return stream.SendAndClose(&agentv1.KeepBackupResponse{})
 }
 
-// stopAgent ends a host's agent; its host refuses connections then.
+// stopAgent stops a host's agent, so that the host refuses connections.
 func (f *fakeFleet) stopAgent(name string) { f.agents[name].Stop() }
 
 // installIssuingCA gives the fleet's controller an issuing CA, and the fleet gossip keys.
@@ -176,26 +176,25 @@ type fakeVM struct {
 	name     string
 	power    homelabv1.Power
 	booted   bool
-	mute     bool // it hangs: nothing in it answers
+	mute     bool // nothing in the guest responds
 	template bool
-	started  time.Time // its process
+	started  time.Time // when the VM's process started
 	hw       *homelabv1.Hardware
 	address  string
 	k3s      string            // node name once k3s is there
-	disks    map[string]string // what lies on its data disks, by slot
-	shut     bool              // SSH does not let in the agent of the host that it is on
+	disks    map[string]string // the contents of the data disks, by slot
+	shut     bool              // SSH denies access to the agent of the VM's current host
 	system   fakeSystem
 	broken   bool // its host cannot start it
 
 	protected bool // it has Proxmox's protection flag
 }
 
-// fakeAgent is the agent of one host, and the host. What it does it remembers
-// over a restart, as the disk of a host does.
+// fakeAgent simulates one host and its agent. Its state survives a restart, like the disk of a host.
 type fakeAgent struct {
 	*fleettest.Agent
 	f   *fakeFleet
-	lie string // the host that it says it is; empty: its own
+	lie string // the host name that the agent reports; empty: its real name
 
 	// All below is guarded by the fleet's mutex.
 	vms   map[int32]*fakeVM
@@ -299,7 +298,7 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 	return &agentv1.ObserveResponse{Observation: o}, nil
 }
 
-// cloneMessages are what an answer may hold: it is written out when the mutex is free.
+// cloneMessages returns copies for a response, because a response is marshalled after the mutex is released.
 func cloneMessages[M proto.Message](all map[string]M) []M {
 	var list []M
 	for _, m := range all {
@@ -360,8 +359,7 @@ func (f *fakeFleet) probeGuest(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 	return l
 }
 
-// Run carries a step out on its own, as a real agent does: the caller's end is
-// not the step's.
+// Run executes a step in the background. As with a real agent, the step continues if the caller disconnects.
 func (a *fakeAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_RunServer) error {
 	f := a.f
 	s := req.GetStep()
@@ -601,7 +599,7 @@ func (a *fakeAgent) MayLeave(context.Context, *agentv1.MayLeaveRequest) (*agentv
 	return &agentv1.MayLeaveResponse{Allowed: a.f.mayLeave}, nil
 }
 
-// errLate is a wait of an agent that reached its limit.
+// errTimedOut is the error of an agent's wait that timed out.
 type errLate struct{}
 
 func (errLate) Error() string { return "not reachable within 30s: waiting for SSH" }
@@ -630,7 +628,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// identityOf is the identity of a guest's VM, with its mark.
+// identityOf returns the identity of a guest's VM, with its mark.
 func identityOf(c *running, rec records.Guest) *homelabv1.Identity {
 	return must(c.Signer.GuestWant(&spec.Spec{}, rec)).GetIdentity()
 }

@@ -78,7 +78,7 @@ func (r *running) stopGoal(t *testing.T) bool {
 	return resp.GetWasRunning()
 }
 
-// betweenParts calls do once, when the part after the first has observed the hosts.
+// betweenPhases calls do once, when the second phase has observed the hosts.
 func (r *running) betweenParts(do func()) {
 	var once sync.Once
 	makePlan := r.planner.MakePlan

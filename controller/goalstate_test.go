@@ -54,7 +54,7 @@ func TestFailedGoalIsReportedUntilItIsFinishedAndStopsNeitherHealNorSnapshots(t 
 	}
 
 	f.offerKernel("k3s-2")
-	c.sendApply(t.Context(), updateOf("k3s-2")).mustBeComplete(t) // another goal, which leaves pve1 out
+	c.sendApply(t.Context(), updateOf("k3s-2")).mustBeComplete(t) // another goal, which skips pve1
 	if ids := c.problems(t); !slices.Contains(ids, "goal-failed") {
 		t.Errorf("problems = %v, want goal-failed", ids)
 	}

@@ -112,7 +112,8 @@ func heap() float64 {
 	return float64(m.HeapAlloc)
 }
 
-// largeSpec is a Spec of many hosts, each with as many guests. Three are servers, and the others are not k3s nodes.
+// largeSpec returns a Spec with the given number of hosts, and of guests on each host. Three guests are servers, and the
+// others are not k3s nodes.
 func largeSpec(hosts, each int) []byte {
 	var more, guests bytes.Buffer
 	for h := 1; h <= hosts; h++ {

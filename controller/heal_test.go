@@ -15,12 +15,12 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
-// specWithAutoHeal is withDisk with heal: auto.
+// specWithAutoHeal returns specWithDataDisk with heal: auto.
 func specWithAutoHeal() []byte {
 	return []byte(strings.Replace(string(withDisk()), "name: lab\n", "name: lab\nheal: auto\n", 1))
 }
 
-// waitUntil polls, and fails the test when what is waited for does not come.
+// waitUntil polls a condition, and fails the test on a timeout.
 func waitUntil(t *testing.T, what string, is func() bool) {
 	t.Helper()
 	for end := time.Now().Add(20 * time.Second); !is(); {
@@ -42,8 +42,8 @@ func (r *running) listRuns(t *testing.T) []*controllerv1.RunRecord {
 func TestControllerThatMayHealBeginsARunByItself(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	// A probe that was under way when all was paused begins a run that finds it so, and
-	// the controller rests after it.
+	// A probe that was in progress when the pause began starts a run. That run finds the fleet paused, and the
+	// controller then backs off.
 	f.tune = func(c *Controller) {
 		c.watcher.ObserveEvery = 20 * time.Millisecond
 		c.watcher.CheckEvery = 20 * time.Millisecond

@@ -26,12 +26,12 @@ var (
 	newDigest = strings.Repeat("2e", 32)
 )
 
-// specWithUnpinnedImage is specOf with an image at an address of which nothing is said.
+// specWithUnpinnedImage returns a Spec whose image has a URL but no digest.
 func specWithUnpinnedImage(n int) []byte {
 	return bytes.Replace(fleettest.Spec(n), []byte(`{url: "file:///var/lib/homelab/noble.img", sha256: `+strings.Repeat("b", 64)+`}`), []byte(`{url: "http://images.lan/noble.img"}`), 1)
 }
 
-// fetchRequests are the requests of the latest fetch steps, by host.
+// fetchRequests returns the requests of the latest fetch steps, by host.
 func (f *fakeFleet) fetchRequests() map[string]*agentv1.RunRequest {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -82,7 +82,7 @@ func TestImageNameHasOneDigestAcrossTheFleet(t *testing.T) {
 		t.Errorf("%d hosts read the source without a digest", readers)
 	}
 
-	// The address has another file now. A new host gets the one that the name stands for.
+	// The URL serves another file now. A new host gets the file to which the image name was resolved.
 	f.source = newDigest
 	c.apply(t.Context(), specWithUnpinnedImage(4), "", true).mustBeComplete(t)
 	req := f.fetchRequests()["pve4"]
@@ -150,7 +150,7 @@ func TestNewestResolvesANameAnewAndLeavesGuestsAsTheyAre(t *testing.T) {
 		t.Errorf("apply does something: %v", o.plan)
 	}
 
-	// One that is recreated is made of what it was made of, while a host holds it.
+	// A recreated guest gets its original image, as long as a host has that image.
 	f.mu.Lock()
 	f.agents["pve3"].vms[203].power = homelabv1.Power_POWER_STOPPED
 	f.mu.Unlock()
@@ -178,7 +178,7 @@ func outdatedFleet(t *testing.T) (*fakeFleet, *running) {
 	return f, c
 }
 
-// outdatedGuests are the guests that status shows as waiting for a new system disk.
+// outdatedGuests returns the guests that status shows as waiting for a new system disk.
 func (r *running) outdatedGuests(t *testing.T) (names []string) {
 	t.Helper()
 	status, err := r.viewer.Status(t.Context(), &controllerv1.StatusRequest{Fresh: true, Looks: true})
@@ -273,7 +273,7 @@ func TestRecreationOfOutdatedGuestsStopsAtFirstFailure(t *testing.T) {
 	}
 
 	f.fail = nil
-	for range 2 { // what was begun is finished first
+	for range 2 { // the interrupted recreation is finished first
 		c.runOperation(t, opRecreateOutdated, "")
 	}
 	f.mustBeHealthy(3, 3)
@@ -490,12 +490,12 @@ func TestGuestsOfOneImageOnAHostAreClonedFromOneTemplate(t *testing.T) {
 		t.Errorf("second plan = %v, want no steps", o.plan)
 	}
 
-	// A template is no guest: it cannot be named as one.
+	// A template is not a guest, so an operation cannot name it.
 	if o := c.runOperation(t, opDelete, mark.TemplateName(digest), mark.TemplateName(digest)); o.err == nil {
 		t.Errorf("deleted as a guest: %v", o.summary)
 	}
 
-	// Another digest in the Spec: a guest is recreated from its own, from the template.
+	// The Spec has another digest now. The guest is still recreated from the template of its own image.
 	f.mu.Lock()
 	f.agents["pve1"].vms[251].power = homelabv1.Power_POWER_STOPPED
 	f.agents["pve1"].images = nil
@@ -547,8 +547,7 @@ func storeTemplate(digest string, vmid int32) records.Guest {
 	return records.Guest{Name: mark.TemplateName(digest), VMID: vmid, UUID: fmt.Sprintf("55555555-0000-4000-8000-%012d", vmid), Generation: 1}
 }
 
-// TestImageFetchedAheadIsCurrent: it was fetched ahead, for a Spec
-// that is still to be applied.
+// The image was fetched in advance, for a Spec that has not been applied yet.
 func TestImageFetchedAheadIsCurrent(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(1)...)

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// specWithoutGuest is a Spec that names a guest no more; its host stays.
+// specWithoutGuest removes a guest from a Spec, but not the guest's host.
 func specWithoutGuest(text []byte, guest string) []byte {
 	from := strings.Index(string(text), "  "+guest+":")
 	rest := string(text)[from+1:]
@@ -26,9 +26,8 @@ func specWithoutGuest(text []byte, guest string) []byte {
 	return []byte(string(text)[:from] + rest[to+1:])
 }
 
-// The host of a deleted server has no guests left, and so none to probe: what was
-// seen in the server before must not count as a voter for ever. Of the two that are left, one leaves
-// etcd before it stops.
+// The host of a deleted server has no guest left to probe. The server's last probe must not count as a voter forever.
+// One of the two remaining servers leaves etcd before it stops.
 func TestDeletedServerIsNoLongerCounted(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)

@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// host is how the controller shows a host.
+// host returns the status that the controller shows for a host.
 func (r *running) host(t *testing.T, name string) *homelabv1.HostStatus {
 	t.Helper()
 	status, err := r.client.Status(t.Context(), &controllerv1.StatusRequest{Fresh: true, Looks: true})
@@ -85,7 +85,7 @@ func TestAgentWithTheCertificateOfAnotherHostIsNotBelieved(t *testing.T) {
 		t.Fatalf("host = %v, want it to answer", h)
 	}
 
-	// pve1's agent at pve2's place: as a machine that took its address would be.
+	// pve1's agent answers at pve2's address, like a machine that has taken over that address.
 	p := f.Peer("pve2")
 	before := p.Address
 	p.Address = f.Peer("pve1").Address
@@ -102,7 +102,7 @@ func TestAgentWithTheCertificateOfAnotherHostIsNotBelieved(t *testing.T) {
 	}
 }
 
-// hostAfterPlan is host after the Spec was planned once, so that there are hosts.
+// hostAfterPlan plans the Spec once, so that the hosts are known, and returns the status of a host.
 func (r *running) hostAfterPlan(t *testing.T, text []byte, name string) *homelabv1.HostStatus {
 	t.Helper()
 	if o := r.apply(t.Context(), text, "", true); o.err != nil {
@@ -111,8 +111,7 @@ func (r *running) hostAfterPlan(t *testing.T, text []byte, name string) *homelab
 	return r.host(t, name)
 }
 
-// TestGossipKeyAloneCanOnlyMakeHostsLookUnreachable: all that can be said in the
-// gossip is said there, wrong.
+// The test falsifies everything that can be announced in the gossip.
 func TestGossipKeyAloneCanOnlyMakeHostsLookUnreachable(t *testing.T) {
 	t.Parallel()
 	for name, lie := range map[string]gossip.Peer{

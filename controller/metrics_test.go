@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/controller/publish/gauges"
 )
 
-// scrapeMetrics are the metrics as a scrape gives them: NAME{LABEL VALUE ...} and the value.
+// scrapeMetrics returns the scraped values, keyed by NAME{LABEL VALUE ...}.
 func (r *running) scrapeMetrics(t *testing.T) map[string]float64 {
 	t.Helper()
 	registry := prometheus.NewPedanticRegistry()

@@ -186,7 +186,7 @@ func TestChangedHostRecreatesNodeThere(t *testing.T) {
 	}
 }
 
-// A guest whose disk would be lost stays where it is, and is looked after there.
+// A guest whose disk would be lost stays on its host, and is still managed there.
 func TestChangedHostLeavesDataWhereItIs(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)

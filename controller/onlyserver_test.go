@@ -14,12 +14,12 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// oneServer makes k3s-2 an agent.
+// withOneServer makes k3s-2 a worker.
 func oneServer(twoServers []byte) []byte {
 	return bytes.Replace(twoServers, []byte("10.0.0.12/24}]\n    k3s: {role: server}"), []byte("10.0.0.12/24}]\n    k3s: {role: agent}"), 1)
 }
 
-// onlyServer returns a server and an agent, and the goal that recreates the server.
+// newSingleServerCluster returns a server and a worker, and the goal that recreates the server.
 func onlyServer(t *testing.T) (*fakeFleet, *running, *controllerv1.ApplyRequest) {
 	t.Helper()
 	f := newFleet(t, hostNames(2)...)
@@ -32,8 +32,8 @@ func onlyServer(t *testing.T) (*fakeFleet, *running, *controllerv1.ApplyRequest)
 	}
 }
 
-// mustBeRestored checks that the server was recreated once and restored from the latest snapshot, and that the agent has
-// kept its k3s.
+// mustBeRestored checks that the server was recreated once and restored from the latest snapshot, and that the worker
+// still has its k3s.
 func (f *fakeFleet) mustBeRestored(t *testing.T, c *running) {
 	t.Helper()
 	asked := f.agents["pve1"].asked["restore/pve1/k3s-1"]
@@ -147,7 +147,7 @@ func TestOnlyServerThatStillHasItsDiskGivesANewSnapshot(t *testing.T) {
 	c.sendApply(t.Context(), req)
 	f.fail = nil
 	f.steps = nil
-	c = f.runAndKillAt(t, c, req, "after save/pve1/k3s-1") // in the second part
+	c = f.runAndKillAt(t, c, req, "after save/pve1/k3s-1") // in the second phase
 	c.reconcileOnce(t)
 	if !f.hasRunStep("snapshot") {
 		t.Errorf("steps %v", f.steps)

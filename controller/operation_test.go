@@ -31,13 +31,13 @@ const (
 	opSnapshot = controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT
 )
 
-// runOperation asks for one operation, with the destruction of the named confirmed.
+// runOperation requests one operation, and confirms the destruction of the guests in destroy.
 func (r *running) runOperation(t *testing.T, kind controllerv1.OperationKind, guest string, destroy ...string) outcome {
 	t.Helper()
 	return r.sendApply(t.Context(), &controllerv1.ApplyRequest{Operation: &controllerv1.Operation{Kind: kind, Guest: guest}, Yes: true, Destroy: destroy})
 }
 
-// mustBeComplete fails the test unless all of a run was done.
+// mustBeComplete fails the test unless the whole run succeeded.
 func (o outcome) mustBeComplete(t *testing.T) {
 	t.Helper()
 	o.mustComplete(t)
@@ -267,7 +267,7 @@ func TestGuestIsDeletedOnlyWhenItIsConfirmedByName(t *testing.T) {
 		t.Errorf("orphans.Holders[0].Disks = %v, want one", got)
 	}
 
-	// It is still in the Spec: made again it has its data, and the MACs that its old system disk knows.
+	// The guest is still in the Spec. Created again, it has its data, and the MACs that its old system disk knows.
 	c.apply(t.Context(), withDisk(), "", true).mustBeComplete(t)
 	f.mustBeHealthy(3, 3)
 	after := c.guestRecord(t, "k3s-2")
@@ -445,7 +445,7 @@ func TestAdoptedVMThatIsRecreatedIsOursFromThen(t *testing.T) {
 	}
 }
 
-// standaloneSpec is a Spec of one guest that is not a node of any cluster.
+// standaloneSpec returns a Spec with one guest, which is not a node of any cluster.
 func standaloneSpec() []byte {
 	text := strings.Replace(string(fleettest.Spec(1)), "    k3s: {role: server}\n", "", 1)
 	return []byte(strings.Replace(text, "k3s: {version: v1.35.0+k3s1}\n", "", 1))
@@ -593,7 +593,7 @@ func TestStoreContainsNoSecret(t *testing.T) {
 	}
 }
 
-// firstFileContaining is the first file under dir that holds the text; empty when none does.
+// firstFileContaining returns the first file under dir that contains the text, or "".
 func firstFileContaining(t *testing.T, dir, text string) (found string) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {

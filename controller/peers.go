@@ -20,7 +20,7 @@ func (c *Controller) controllerAlive(ctx context.Context, name string) bool {
 	})
 }
 
-// unreachableControllers returns since when the gossip has lost other controllers that did not say goodbye.
+// unreachableControllers returns since when each other controller has been unreachable in the gossip, unless it left cleanly.
 func (c *Controller) unreachableControllers() map[string]*timestamppb.Timestamp {
 	silent := map[string]*timestamppb.Timestamp{}
 	for _, p := range c.gossip.Peers() {

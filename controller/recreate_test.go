@@ -20,14 +20,14 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// withDisk is a Spec of three servers that are recreated when they are unwell, the
-// second with a data disk.
+// specWithDataDisk returns a Spec with three servers that are recreated when they are unhealthy. The second server has a
+// data disk.
 func withDisk() []byte {
 	text := strings.Replace(string(fleettest.Spec(3)), "  user: ubuntu\n", "  user: ubuntu\n  onUnhealthy: recreate\n", 1)
 	return []byte(strings.Replace(text, "    vmid: 202\n", "    vmid: 202\n    dataDisks: [{slot: scsi1, storage: disks, size: 1GiB}]\n", 1))
 }
 
-// newAppliedCluster makes the three servers of withDisk, and has them remembered.
+// newAppliedCluster creates and records the three servers of specWithDataDisk.
 func newAppliedCluster(t *testing.T, f *fakeFleet) *running {
 	t.Helper()
 	c := f.startController()
@@ -40,15 +40,15 @@ func newAppliedCluster(t *testing.T, f *fakeFleet) *running {
 	return c
 }
 
-// stopSecondServer has somebody stop the second server.
+// stopSecondServer powers the second server off, without the controller.
 func (f *fakeFleet) stopSecondServer() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.powerOff(f.agents["pve2"].vms[202])
 }
 
-// mustBeRecreated fails the test unless the second server was recreated: the same machine to
-// everybody, with its data, and nothing left behind.
+// mustBeRecreated fails the test unless the second server was recreated with the same identity and data, and nothing
+// was left behind.
 func (f *fakeFleet) mustBeRecreated(before records.Guest, after records.Guest) {
 	f.T.Helper()
 	f.mu.Lock()
@@ -260,7 +260,7 @@ func TestRecreationKilledAtAnyStepBoundaryIsFinishedByTheNextApply(t *testing.T)
 		c.apply(t.Context(), withDisk(), "", true)
 		for _, s := range f.steps {
 			if !strings.HasPrefix(s, "takeback/") {
-				// An agent ends its step also when nobody waits for it: its answer is lost.
+				// An agent finishes its step even if the caller is gone. The response is then lost.
 				boundaries = append(boundaries, "after "+s)
 			}
 		}
@@ -383,7 +383,7 @@ func TestQuorumIsCheckedRightBeforeAStep(t *testing.T) {
 	}
 }
 
-// A Node that was cordoned stays so: none is drained whose guest is not stopped after.
+// A cordoned Node stays cordoned, so a Node is drained only if its guest is stopped afterwards.
 func TestDrainSkipsNodeWhoseGuestMustNotBeStopped(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
@@ -406,8 +406,7 @@ func TestDrainSkipsNodeWhoseGuestMustNotBeStopped(t *testing.T) {
 	expect.Contains(t, failed, "quorum")
 }
 
-// A stop that got no answer is not sent again before it was looked once more: the
-// guest may have got well meanwhile, or be needed.
+// A stop that got no response is retried only after a new probe, because the guest may have recovered or may be needed by then.
 func TestQuorumIsCheckedAgainBeforeAStopIsRetried(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)

@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// host is what Status says of a host; nil when it does not name it.
+// hostStatus returns a host's entry in the status, or nil.
 func (r *running) hostStatus(t *testing.T, name string) *homelabv1.HostStatus {
 	t.Helper()
 	resp, err := r.client.Status(t.Context(), &controllerv1.StatusRequest{Fresh: true})
@@ -31,7 +31,7 @@ func (r *running) hostStatus(t *testing.T, name string) *homelabv1.HostStatus {
 	return nil
 }
 
-// eventually waits for what holds some time after agents got the trust in force.
+// eventually waits for a condition that becomes true some time after the agents have received the current trust.
 func (f *fakeFleet) eventually(holds func() bool) {
 	for !holds() {
 		select {
@@ -41,7 +41,7 @@ func (f *fakeFleet) eventually(holds func() bool) {
 	}
 }
 
-// revokeAgent revokes what an agent has, once it is known.
+// revokeAgent waits until an agent's certificate is known, and revokes it.
 func (r *running) revokeAgent(t *testing.T, f *fakeFleet, host string) {
 	t.Helper()
 	f.eventually(func() bool {
@@ -82,8 +82,7 @@ func TestHostThatWasRemovedIsShownAsLongAsTheSpecNamesIt(t *testing.T) {
 	}
 	expect.Contains(t, got.GetReason(), "apply a Spec that does not name it, or add it again: hlctl hosts add")
 
-	// The last that was seen of it is forgotten, so that its VMIDs are free; also by a
-	// controller that starts afresh.
+	// The host's last observation is forgotten, so that its VMIDs are free. That also applies after a restart of the controller.
 	c.watcher.ObserveHosts(t.Context(), nil)
 	if m, kept := must(c.Store.Maintenance.All(t.Context()))[removed]; kept {
 		t.Errorf("pve3 has the maintenance record %+v; want none", m)
@@ -112,7 +111,7 @@ func TestHostThatWasRemovedIsShownAsLongAsTheSpecNamesIt(t *testing.T) {
 	}
 	expect.Contains(t, got.GetReason(), "removed")
 
-	// Enrolled again it is as before.
+	// After a new enrolment, the host works as before.
 	f.stopAgent("pve3")
 	f.Issue(f.CA, pki.RoleAgent, "pve3", time.Now(), time.Hour)
 	f.startAgent("pve3")

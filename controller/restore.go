@@ -64,7 +64,7 @@ func (c *Controller) markRecovered(ctx context.Context) error {
 	return err
 }
 
-// markStale lets what is seen of the guests and clusters win over their records.
+// markStale marks the records of guests and clusters as stale, so that observations override them.
 func (c *Controller) markStale(ctx context.Context) error {
 	guests, err := c.Store.Guests.All(ctx)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// running is a controller that serves.
+// testController is a running controller with its clients.
 type running struct {
 	*Controller
 	address string
@@ -27,8 +27,7 @@ type running struct {
 	viewer  controllerv1.ControllerServiceClient
 }
 
-// startController starts a controller on the fleet's state folder; it is ended by the test's
-// end, or by kill.
+// startController starts a controller on the fleet's state folder. It runs until the test ends or calls kill.
 func (f *fakeFleet) startController() *running {
 	f.T.Helper()
 	cfg := Config{
@@ -92,7 +91,7 @@ func (r *running) kill() {
 	}
 }
 
-// outcome is all that came of an Apply.
+// outcome is everything that an Apply call returned.
 type outcome struct {
 	events  []*homelabv1.Event
 	plan    *homelabv1.Plan

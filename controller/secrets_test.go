@@ -131,7 +131,7 @@ func (r *running) mustShowNoSecret(t *testing.T) {
 	}
 }
 
-// storeAsEarlierReleases writes a failure of k3s-1 to each place where they kept it.
+// storeAsEarlierReleases writes a failure of k3s-1 to each place where earlier releases stored failures.
 func (r *running) storeAsEarlierReleases(t *testing.T, why string) {
 	t.Helper()
 	ctx := t.Context()

@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// waits is a planner whose evidence against the first guest must last until what
-// ripe tells, then it plans as ever.
+// plannerWaitingUntil returns a planner that waits for the first guest's fault to persist until the time that deadline
+// returns, and then plans as usual.
 func waits(ripe func(now time.Time) time.Time) func(assess.Desired, assess.Observed, time.Time) *homelabv1.Plan {
 	return func(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
 		if until := ripe(now); until.After(now) {
@@ -111,8 +111,8 @@ func TestFlappingEvidenceDoesNotDelayARunForever(t *testing.T) {
 	}
 }
 
-// --yes stands for what was shown. A guest that was only busy then, or of which
-// nothing was said, is not destroyed because it is found stopped after the wait.
+// --yes confirms only what was shown. A guest that was busy or not mentioned at that time is not destroyed if it is found
+// stopped after the wait.
 func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
 	t.Parallel()
 	for _, first := range []*homelabv1.Note{
@@ -131,7 +131,7 @@ func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
 					case looks.Add(1) == 2:
 						f.stopSecondServer()
 						return &homelabv1.Plan{Digest: "shown", Notes: []*homelabv1.Note{first}}
-					case looks.Load() == 3: // by now it is said of the other one as well
+					case looks.Load() == 3: // now the other guest is affected too
 						return &homelabv1.Plan{Digest: "shown", Notes: []*homelabv1.Note{first, {Kind: homelabv1.NoteKind_NOTE_KIND_WAITING, Guest: "k3s-2", Host: "pve2", Until: timestamppb.New(now)}}}
 					}
 					return plan.Make(want, seen, now)

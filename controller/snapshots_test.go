@@ -62,7 +62,7 @@ func TestSnapshotsAreTakenByThemselvesOnTwoHosts(t *testing.T) {
 		t.Errorf("last run = %v, want a scheduled snapshot", run)
 	}
 
-	// Without a healthy server there is none, and the status says so.
+	// Without a healthy server, no snapshot is taken, and the status reports that.
 	f.mu.Lock()
 	for _, m := range f.members {
 		m.Healthy = noFact()

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc/rpctest"
 )
 
-// asTestServer is how a controller is called by strangers.
+// asTestServer describes the controller for the tests of unauthorized callers in rpctest.
 func (r *running) asTestServer(f *fakeFleet) rpctest.Server {
 	ca := filepath.Join(f.Dir, "ca.pem")
 	key := filepath.Join(f.Dir, "ca.key")
@@ -77,7 +77,7 @@ func TestEnrolmentPortRefusesOtherCallsAndUnauthorizedRenewals(t *testing.T) {
 	f := newFleet(t, "pve1")
 	f.installIssuingCA()
 	f.tune = func(c *Controller) {
-		// How many may call at once is another test's.
+		// Another test covers the limit on concurrent calls.
 		var calls atomic.Int64
 		began := time.Now()
 		c.Now = func() time.Time { return began.Add(time.Duration(calls.Add(1)) * 2 * time.Second) }

@@ -128,7 +128,7 @@ type sweptRun struct {
 
 	sent    []string // the ids of the steps, sorted
 	struck  *homelabv1.Step
-	removed bool // a step has run after which there is no way back
+	removed bool // an irreversible step has run
 	code    int
 	output  string
 	state   string
@@ -296,7 +296,7 @@ func (r *sweptRun) typeCommand(args []string) int {
 	return code
 }
 
-// outOfService returns the guests that are no working nodes, and those that take no pods.
+// outOfService returns the guests that are not working nodes, and those that are unschedulable.
 func (r *sweptRun) outOfService() (stopped, cordoned []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

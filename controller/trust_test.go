@@ -39,7 +39,7 @@ func (r *running) createToken(t *testing.T, host string) *controllerv1.CreateTok
 	return resp
 }
 
-// Its connection is cut in the middle, and the call with it.
+// The revocation closes the caller's connection in the middle of the call.
 func TestSelfRevocationCompletesAndIsAudited(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
@@ -81,7 +81,7 @@ func TestAuditRecordsAcceptedAndRefusedEnrolments(t *testing.T) {
 	if err := enrol(); err != nil {
 		t.Fatal(err)
 	}
-	for range 3 { // told once a minute
+	for range 3 { // logged once a minute
 		if err := enrol(); !errors.Is(err, errdefs.ErrDenied) {
 			t.Fatal(err)
 		}
@@ -122,7 +122,7 @@ func TestAdditionalControllerEnrolsWithItsOwnTokenAndKeys(t *testing.T) {
 	err = Enrol(t.Context(), e, endpoints)
 	expect.Error(t, err, errdefs.ErrInvalid, "--etcd-endpoints")
 
-	// Without the keys that nobody gives it, it does not even ask.
+	// Without the keys that no controller hands out, Enrol sends no request.
 	endpoints = []string{"https://192.0.2.1:2379"}
 	err = Enrol(t.Context(), e, endpoints)
 	expect.Error(t, err, errdefs.ErrInvalid, "fleet.key")

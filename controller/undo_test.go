@@ -14,14 +14,13 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-// singleGuestSpec is a Spec with one guest, which is not a k3s node.
+// singleGuestSpec returns a Spec with one guest, which is not a k3s node.
 func singleGuestSpec() []byte {
 	text := strings.Replace(string(fleettest.Spec(1)), "    k3s: {role: server}\n", "", 1)
 	return []byte(strings.Replace(text, "k3s: {version: v1.35.0+k3s1}\n", "", 1))
 }
 
-// TestUndoBringsTheOldDiskBackAndCanBeUndone: what is on a system disk outlives a recreation and a
-// deletion, after which nothing else is remembered of the guest.
+// The contents of a system disk survive a recreation, and also a deletion, after which the guest has no other record.
 func TestUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
@@ -141,15 +140,14 @@ func TestUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 	c.runOperation(t, undo, "k3s-1").mustBeComplete(t)
 	wantDisks("the photos", "of generation 2", "of generation 3")
 
-	// Each disk that was in use is retained, whatever else is. The newest comes back.
+	// Each disk that was in use is retained, even if others are retained already. Undo restores the newest.
 	c.runOperation(t, opRecreate, "k3s-1").mustBeComplete(t)
 	c.runOperation(t, opRecreate, "k3s-1").mustBeComplete(t)
 	c.runOperation(t, undo, "k3s-1").mustBeComplete(t)
 	wantDisks("of generation 4", "of generation 2", "of generation 3", "of generation 5", "the photos")
 }
 
-// TestInterruptedUndoIsFinishedByTheNext, whichever of its steps was the last: the VM is not started
-// without a system disk, and no disk is lost.
+// Wherever the undo was interrupted, the VM is not started without a system disk, and no disk is lost.
 func TestInterruptedUndoIsFinishedByTheNext(t *testing.T) {
 	t.Parallel()
 	const undo = controllerv1.OperationKind_OPERATION_KIND_UNDO

@@ -13,13 +13,14 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// How long servers do not respond, counted in probes of servers and steps through them. A blip outlasts all attempts of a step.
+// How long servers do not respond, counted in probes of servers and steps through them. briefOutage outlasts all attempts of a step.
 const (
 	blip    = 24
 	forGood = 1 << 30
 )
 
-// newClusterUnreachableAt returns three servers that become unreachable at a moment such as "after drain". also happens at that moment too.
+// newClusterUnreachableAt returns three servers that become unreachable at a moment such as "after drain". The function
+// also is called at the same moment.
 func newClusterUnreachableAt(t *testing.T, moment string, looks int, also func(*fakeFleet)) (*fakeFleet, *running) {
 	t.Helper()
 	f := newFleet(t, hostNames(3)...)

@@ -56,13 +56,13 @@ func (f *fakeFleet) planAndWait(want assess.Desired, seen assess.Observed, now t
 // webSpec has the guests web-1 to web-3. They form no cluster, so no quorum holds an update back.
 func webSpec() []byte { return plainSpec("web", 210, 3) }
 
-// updateOf is hlctl update NAME... --yes.
+// updateOf returns the request of hlctl update NAME... --yes.
 func updateOf(names ...string) *controllerv1.ApplyRequest {
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UPDATE, Names: names}
 	return &controllerv1.ApplyRequest{Operation: op, Yes: true, AllParts: true, GoalId: rand.Text()}
 }
 
-// updateOfAll is hlctl update --hosts --yes.
+// updateOfAll returns the request of hlctl update --hosts --yes.
 func updateOfAll() *controllerv1.ApplyRequest {
 	req := updateOf()
 	req.Operation.All = true

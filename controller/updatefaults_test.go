@@ -21,7 +21,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// updateFault is what strikes an update.
+// updateFault is a fault that is injected into an update.
 type updateFault string
 
 const (
@@ -62,7 +62,7 @@ func TestHostUpdateFaultIsOvercomeOrReported(t *testing.T) {
 	}
 }
 
-// struckUpdate is an update of three hosts and three servers that a fault strikes.
+// faultedUpdate is an update of three hosts and three servers with an injected fault.
 type struckUpdate struct {
 	t     *testing.T
 	f     *fakeFleet
@@ -102,7 +102,7 @@ func updateWithFault(t *testing.T, fault updateFault, phase turnPhase) *struckUp
 	return u
 }
 
-// arm lets the fault strike when its phase has come.
+// armFault arranges for the fault to be injected in its phase.
 func (u *struckUpdate) arm() {
 	f := u.f
 	if u.phase == duringReboot {
@@ -272,7 +272,7 @@ func (u *struckUpdate) wasNotified(word string) bool {
 	return slices.ContainsFunc(u.notifications(), func(text string) bool { return strings.Contains(text, word) })
 }
 
-// firstAdvice returns the first fix from doctor that changes something, or the zero Way.
+// firstAdvice returns the first fix from doctor that changes something, or the zero Fix.
 func (r *running) firstAdvice(t *testing.T) remediation.Way {
 	t.Helper()
 	for _, p := range problem.Of(must(r.watcher.Status(t.Context(), true, true)), r.Now()) {

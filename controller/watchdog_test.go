@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// The tests that are not of this one have no NOTIFY_SOCKET, and tell nobody.
+// The other tests have no NOTIFY_SOCKET, so their controllers send no notifications to systemd.
 func TestSystemdHearsThatAControllerIsReadyAndLives(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "notify")
 	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})

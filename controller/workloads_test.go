@@ -26,7 +26,7 @@ type fakePods struct {
 	pods    []*workload.Pod
 	budgets []workload.Budget
 	silent  bool
-	tooOld  bool // the agents know no such call
+	tooOld  bool // the agents do not implement ReadWorkloads
 	reads   int
 }
 
@@ -61,7 +61,7 @@ func (f *fakeFleet) changeApps(change func(*fakePods)) {
 	f.steps = nil
 }
 
-// shopIs returns the change to a replica on k3s-3, and one on k3s-1 in a state.
+// withShopState returns a change that puts one replica on k3s-3, and one in the given state on k3s-1.
 func shopIs(state string) func(*fakePods) {
 	return func(apps *fakePods) {
 		apps.pods = []*workload.Pod{wt.Pod("shop-1", "k3s-1", state), wt.Pod("shop-2", "k3s-3")}

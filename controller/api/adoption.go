@@ -19,7 +19,7 @@ func (s *Service) InspectK3S(ctx context.Context, req *controllerv1.InspectK3SRe
 	return &controllerv1.InspectK3SResponse{K3S: s.Fleet.InspectK3s(ctx, req.GetHost(), req.GetVmids())}, nil
 }
 
-// inspectForAdoption reads the k3s of the VM to adopt. If that has one, it also reads the Spec's other VMs that are not
+// inspectForAdoption reads the k3s of the VM to adopt. If the VM has k3s, it also reads the Spec's other VMs that are not
 // adopted yet, because they show which cluster the Spec means. A viewer's plan runs nothing in any VM.
 func (s *Service) inspectForAdoption(ctx context.Context, sp *spec.Spec, op *assess.Operation) map[string]*homelabv1.K3SLook {
 	caller, _ := rpc.PeerIdentity(ctx)

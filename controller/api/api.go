@@ -58,7 +58,7 @@ type unimplemented struct {
 	controllerv1.UnimplementedControllerServiceServer
 }
 
-// Status returns the state of hosts, guests and clusters. If the call names a Spec, it leaves the others out.
+// Status returns the state of hosts, guests and clusters. If the call names a Spec, the other Specs are omitted.
 func (s *Service) Status(ctx context.Context, req *controllerv1.StatusRequest) (*controllerv1.StatusResponse, error) {
 	chosen, err := s.Fleet.ChooseSpec(ctx)
 	if err != nil {

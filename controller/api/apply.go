@@ -38,7 +38,7 @@ func (s *Service) Plan(ctx context.Context, in *controllerv1.PlanRequest) (_ *co
 	return &controllerv1.PlanResponse{Plan: p, Hosts: fleet.HostStatuses(w.Hosts), Guests: status.Guests(s.Fleet.Assess(req.Spec, w)), CarriesGoals: true, Prunes: true}, nil
 }
 
-// prepareHosts lets the hosts whose VMs a plan changes load their programs. A host that fails to only starts later.
+// prepareHosts asks the hosts whose VMs a plan changes to preload their programs. A failure only delays that host's start.
 func (s *Service) prepareHosts(ctx context.Context, p *homelabv1.Plan, all map[string]fleet.HostState) {
 	hosts := map[string]fleet.HostState{}
 	for _, step := range p.GetSteps() {

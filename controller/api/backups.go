@@ -50,7 +50,7 @@ func (s *Service) CreateBackup(ctx context.Context, _ *controllerv1.CreateBackup
 	return s.Backups.Create(ctx)
 }
 
-// ListBackups lists the backups in all places.
+// ListBackups lists the backups at all destinations.
 func (s *Service) ListBackups(ctx context.Context, _ *controllerv1.ListBackupsRequest) (*controllerv1.ListBackupsResponse, error) {
 	if err := s.observeAndStore(ctx); err != nil {
 		return nil, err

@@ -25,8 +25,8 @@ func isMaintenance(op *controllerv1.Operation) bool {
 	return op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_UPDATE || op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_REBOOT
 }
 
-// translateMaintenance translates an update or a reboot. It is about all Specs, unless the call names one. A host has all its guests stopped
-// in any case.
+// translateMaintenance translates an update or a reboot. The request covers all Specs, unless the call names one. Even then,
+// the guests of all Specs are stopped with their host.
 func (s *Service) translateMaintenance(ctx context.Context, in planFields, patience fleet.Patience) (request.Request, error) {
 	var req request.Request
 	set, err := s.Fleet.Specs(ctx)
@@ -77,7 +77,8 @@ func (s *Service) translateMaintenance(ctx context.Context, in planFields, patie
 	return s.Planner.WithStages(ctx, req, ask, all)
 }
 
-// checkDespite refuses a name that is no updated machine, no storage, and no VM or container. The machine may have left its Spec since.
+// checkDespite refuses a name in --despite unless it is an updated machine, a storage, a VM or a container. The machine
+// may have left its Spec since its update.
 func (s *Service) checkDespite(ctx context.Context, names []string) error {
 	all, err := s.Fleet.Store.Maintenance.All(ctx)
 	if err != nil {

@@ -27,7 +27,7 @@ func (s *Service) ListRuns(ctx context.Context, req *controllerv1.ListRunsReques
 }
 
 // FollowRun streams the events of a run, and then its record. If it follows the latest run, it continues with the
-// later parts of that run's goal.
+// later phases of that run's goal.
 func (s *Service) FollowRun(req *controllerv1.FollowRunRequest, stream controllerv1.ControllerService_FollowRunServer) error {
 	ctx := stream.Context()
 	run := req.GetRun()
@@ -74,11 +74,11 @@ func (s *Service) sendRun(ctx context.Context, run int64, follow bool, stream co
 	return record, stream.Send(&controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Record{Record: record}})
 }
 
-// nextPartPoll is how often a follower checks whether the next part of a goal has begun.
+// nextPhasePoll is how often a follower checks whether the next phase of a goal has begun.
 const nextPartPoll = 50 * time.Millisecond
 
-// awaitRun waits until the next part of a goal has a record. It gives up when the run lock is free, because the
-// controller has then ended between the parts.
+// awaitRun waits until the next phase of a goal has a record. It gives up when the run lock is free, because the
+// controller has then stopped between the phases.
 func (s *Service) awaitRun(ctx context.Context, run int64) (begun bool, err error) {
 	wait.Until(ctx, nextPartPoll, wait.Forever, func() bool {
 		var held bool

@@ -9,7 +9,8 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// HoldSelftest reserves the selftest until the caller disconnects. So a second one cannot take the guests of the first for leftovers.
+// HoldSelftest reserves the selftest until the caller disconnects, so that a second selftest cannot mistake the guests of
+// the first for leftovers.
 func (s *Service) HoldSelftest(_ *controllerv1.HoldSelftestRequest, stream controllerv1.ControllerService_HoldSelftestServer) error {
 	ctx := stream.Context()
 	table := s.Fleet.Store.SelftestLock

@@ -168,7 +168,7 @@ func (s *Service) inspectUnmanaged(ctx context.Context, sp *spec.Spec, op *asses
 	return found, nil
 }
 
-// compareClusters completes a restore with whose cluster its snapshot is of. A cluster that goes back to its own snapshot
+// compareClusters adds to a restore which cluster its snapshot belongs to. A cluster that is restored from its own snapshot
 // keeps its id. A copy of another Spec's cluster gets a new id, so that it never rotates the snapshots of the original.
 func compareClusters(op *assess.Operation, sp *spec.Spec, clusters fleet.Clusters) {
 	snap := op.Snapshot

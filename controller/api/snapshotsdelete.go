@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/snapshot"
 )
 
-// DeleteSnapshots deletes etcd snapshots on the hosts that answer, and leaves them out of later backups.
+// DeleteSnapshots deletes etcd snapshots on the reachable hosts, and excludes them from later backups.
 func (s *Service) DeleteSnapshots(ctx context.Context, req *controllerv1.DeleteSnapshotsRequest) (resp *controllerv1.DeleteSnapshotsResponse, err error) {
 	caller, err := rpc.PeerIdentity(ctx)
 	if err != nil {

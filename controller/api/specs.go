@@ -63,7 +63,7 @@ func changesOneSpec(in planFields, op *assess.Operation) bool {
 	return !onlyPlans || planned.GetToConfirm()
 }
 
-// storedSpec returns the Spec of a request that carries none. Only an apply gets it as it was written, and makes new choices.
+// storedSpec returns the Spec of a request that carries none. Only an apply gets the Spec as it was written, and assigns new values.
 func (s *Service) storedSpec(ctx context.Context, in planFields, op *assess.Operation) (*spec.Spec, error) {
 	guests := op.On()
 	if op.Is(assess.OpFree) {
@@ -119,7 +119,7 @@ func (s *Service) addSpecsOnHost(ctx context.Context, req *request.Request) erro
 	return nil
 }
 
-// nameSpec makes the commands in an error say that they mean sp, if the fleet has several Specs. Both may be nil.
+// addSpecToError makes the commands in an error name sp, if the fleet has several Specs. sp and err may be nil.
 func (s *Service) nameSpec(ctx context.Context, sp *spec.Spec, err error) error {
 	if err == nil || sp == nil {
 		return err

@@ -39,7 +39,7 @@ func (r *running) token(t *testing.T, req *controllerv1.CreateTokenRequest) *con
 	return resp
 }
 
-// stranger is somebody with a key and perhaps a token.
+// enrolClient is a caller with a key, and perhaps a token.
 type stranger struct {
 	t   *testing.T
 	key crypto.Signer
@@ -98,14 +98,14 @@ func TestEmptyHostEnrolsWithOnePastedToken(t *testing.T) {
 		}
 	}
 
-	// What it knows now is enough to be told more.
+	// The host's new credentials are enough to fetch the rest of the trust.
 	conn := must(rpc.Dial(rpc.Target{Address: c.address, Role: pki.RoleController, Credentials: creds}))
 	defer conn.Close()
 	if _, err := trustv1.NewTrustServiceClient(conn).Present(t.Context(), &trustv1.PresentRequest{}); err != nil {
 		t.Error(err)
 	}
 
-	// Again, the answer being lost: the same certificate, the same key.
+	// A retry after a lost response gives the same certificate and the same key.
 	before := string(must(os.ReadFile(cfg.Cert))) + string(must(os.ReadFile(cfg.Key)))
 	if err := agent.Enrol(t.Context(), e); err != nil {
 		t.Fatal(err)
@@ -173,7 +173,7 @@ func TestEnrolRefusesBadTokensAndRequests(t *testing.T) {
 		t.Errorf("renewal without a certificate: %v", err)
 	}
 
-	// Nothing else is there.
+	// The enrolment port serves no other service.
 	if _, err := controllerv1.NewControllerServiceClient(conn).Version(t.Context(), &controllerv1.VersionRequest{}); err == nil {
 		t.Error("another service answers strangers")
 	}
@@ -182,7 +182,7 @@ func TestEnrolRefusesBadTokensAndRequests(t *testing.T) {
 	}
 }
 
-// A token that somebody else's controller gets to see must stay secret.
+// A token must not be revealed to the controller of another fleet.
 func TestTokenIsSentOnlyToAControllerOfItsRoot(t *testing.T) {
 	f := newFleet(t, "pve1")
 	other := newFleet(t, "pve1")
@@ -193,7 +193,7 @@ func TestTokenIsSentOnlyToAControllerOfItsRoot(t *testing.T) {
 	_, err := newStranger(t).enrol(theirs.enrolAddress, token.GetToken(), nil)
 	expect.Error(t, err, errdefs.ErrDenied, "nothing was sent to it")
 
-	// An agent that listens there is below the root and no controller.
+	// An agent at that address has a certificate under the same root, but is not a controller.
 	_, err = newStranger(t).enrol(f.agents["pve1"].Address(), token.GetToken(), nil)
 	if !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("enrolment with an agent: got %v, want denied", err)
@@ -264,8 +264,7 @@ func TestNameThatHasACertificateIsReplacedOnlyOnPurpose(t *testing.T) {
 	}
 }
 
-// The answer for a token has the gossip's keys with it, which are changed to be rid of
-// somebody.
+// The response to a token contains the gossip keys, which are rotated to lock a revoked host out.
 func TestRevokedHostCannotReuseItsToken(t *testing.T) {
 	f := newFleet(t, "pve1")
 	c := f.startController()
@@ -365,7 +364,7 @@ func TestOneOfTwoTokensForANameGivesACertificate(t *testing.T) {
 	f.now = clk.now
 	c := f.startController()
 	for i := range 8 {
-		clk.add(10 * time.Minute) // nobody asks too often
+		clk.add(10 * time.Minute) // avoids the rate limit
 		name := fmt.Sprintf("pve-new%d", i)
 		var tokens []*controllerv1.CreateTokenResponse
 		for range 3 {

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// personSoon and authoritySoon are how long before their expiry personal certificates and CAs are reported.
+	// userExpiryWarning and caExpiryWarning are how long before their expiry personal certificates and CAs are reported.
 	// Only people can renew them.
 	personSoon    = 14 * 24 * time.Hour
 	authoritySoon = 365 * 24 * time.Hour

@@ -54,7 +54,7 @@ func TestStatusTellsWhatEndsSoon(t *testing.T) {
 		return roles
 	}
 
-	// The root has a year and an hour left, and so has what it signed.
+	// The root and the certificates that it signed expire in a year and an hour.
 	if got := told(); slices.ContainsFunc(got, func(s string) bool { return !strings.HasPrefix(s, "agent@") }) {
 		t.Errorf("expiring = %q, want only agents", got)
 	}

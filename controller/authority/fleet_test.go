@@ -35,7 +35,7 @@ type fleet struct {
 	tune func(*Authority)
 }
 
-// host is one that has nothing to observe.
+// host is an agent that has nothing to observe.
 type host struct{ *fleettest.Agent }
 
 func (host) Observe(context.Context, *agentv1.ObserveRequest) (*agentv1.ObserveResponse, error) {
@@ -98,7 +98,7 @@ func (c *clock) add(d time.Duration) {
 	c.t = c.t.Add(d)
 }
 
-// running is an authority that serves.
+// testAuthority is a running authority with its clients.
 type running struct {
 	*Authority
 	end            context.CancelFunc
@@ -106,7 +106,7 @@ type running struct {
 	client, viewer controllerv1.ControllerServiceClient
 }
 
-// startController starts the controller; it is ended by the test's end, or by kill.
+// startController starts the controller. It runs until the test ends or calls kill.
 func (f *fleet) startController() *running {
 	f.T.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -223,7 +223,7 @@ func (s service) Version(ctx context.Context, _ *controllerv1.VersionRequest) (*
 	return new(controllerv1.VersionResponse), nil
 }
 
-// connections are those to the agents.
+// connections caches the connections to the agents.
 type connections struct {
 	creds *rpc.Credentials
 	log   *slog.Logger

@@ -9,8 +9,8 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// endGrants ends the sessions, links and unused tokens that an admin has created, and lists them in resp. Call it after the
-// revocation, so that the admin creates no more. Open pages close when the portal misses their session.
+// revokeGrants revokes the sessions, links and unused tokens that an admin has created, and lists them in resp. Call it after
+// revoking the certificates, so that the admin creates no more. Open pages close when the portal no longer finds their session.
 func (a *Authority) endGrants(ctx context.Context, admin string, resp *controllerv1.RevokeCertificateResponse) (err error) {
 	resp.Admin = admin
 	if resp.Sessions, err = a.endSessionsBy(ctx, admin); err != nil {
@@ -20,7 +20,7 @@ func (a *Authority) endGrants(ctx context.Context, admin string, resp *controlle
 	return err
 }
 
-// endGrantsOfSerial calls endGrants if a revoked certificate was an admin's last valid one. Grants record only their subject.
+// revokeGrantsOfSerial calls revokeGrants if a revoked certificate was an admin's last valid one. Grants record only their subject.
 func (a *Authority) endGrantsOfSerial(ctx context.Context, serial string, resp *controllerv1.RevokeCertificateResponse) error {
 	issued, err := a.listAndPruneCertificates(ctx)
 	if err != nil {
@@ -63,7 +63,8 @@ func (a *Authority) endSessionsBy(ctx context.Context, admin string) (ended []*c
 	return ended, nil
 }
 
-// endTokensBy also returns the used tokens. Their hosts stay, because the fleet may depend on them.
+// revokeTokensBy revokes an admin's unused tokens. It also returns the used tokens, whose hosts stay enrolled because the
+// fleet may depend on them.
 func (a *Authority) endTokensBy(ctx context.Context, admin string) (listed []*controllerv1.TokenStatus, err error) {
 	all, err := a.listAndPruneTokens(ctx)
 	if err != nil {

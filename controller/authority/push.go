@@ -169,7 +169,7 @@ func (p *pusher) recordPushResult(e pushResult, now time.Time) {
 	h.wait = min(2*h.wait, lastRetry)
 }
 
-// recordAgentVersion records the version that an agent has, for await.
+// recordAgentVersion records the version that an agent has, for waitForAgents.
 func (p *pusher) recordAgentVersion(host, version string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// credentialsExpiringAt gives a name of the fleet a certificate that ends when it is said.
+// credentialsExpiringAt returns credentials for a name in the fleet, with a certificate of the given lifetime.
 func (f *fleet) credentialsExpiringAt(role, name string, now time.Time, life time.Duration) *rpc.Credentials {
 	f.T.Helper()
 	pair := must(must(f.CA.NewIssuing("c9", 3*365*24*time.Hour, now)).Issue(pki.Identity{Role: role, Name: name}, life, now))
@@ -66,7 +66,7 @@ func TestExpiredCertificateIsRenewedForAYearAndForThatCallOnly(t *testing.T) {
 				return
 			}
 
-			// The main port does not take it, unless it is still good.
+			// The main port accepts the certificate only while it is valid.
 			conn := must(rpc.Dial(rpc.Target{Address: c.address, Role: pki.RoleController, Credentials: creds}))
 			_, err = trustv1.NewTrustServiceClient(conn).Present(t.Context(), &trustv1.PresentRequest{})
 			if errors.Is(err, errdefs.ErrDenied) != (r.life < r.issued) {
@@ -136,7 +136,7 @@ func TestForeignCertificateIsNotRenewed(t *testing.T) {
 	other := newFleet(t, "pve1")
 	c := f.startController()
 	other.credentialsExpiringAt(pki.RoleAgent, "pve8", time.Now(), time.Hour)
-	// It knows our root, and has a certificate of another of the same fleet's name.
+	// The caller trusts our root, but has a certificate from another root with the same fleet name.
 	creds := must(rpc.LoadTLS(filepath.Join(f.Dir, "ca.pem"), filepath.Join(other.Dir, "pve8.pem"), filepath.Join(other.Dir, "pve8.key")))
 	if _, err := renew(t, c.enrolAddress, creds); !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("Renew = %v, want denied", err)
@@ -150,7 +150,7 @@ func TestCertificateIsRenewedTwentyTimesUnderFourCallersWithoutAFailure(t *testi
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
 	f.now = clk.now
-	f.tune = func(a *Authority) { a.cfg.CertificateLife = 24 * time.Hour } // its own does not change
+	f.tune = func(a *Authority) { a.cfg.CertificateLife = 24 * time.Hour } // the controller's own certificate is not renewed
 	c := f.startController()
 	c.cfg.CertificateLife = life
 

@@ -59,7 +59,7 @@ func (a *Authority) revokeSerial(ctx context.Context, typed string, resp *contro
 	return a.endGrantsOfSerial(ctx, serial, resp)
 }
 
-// revokeAdmin revokes admin@NAME and ends its grants. Those can be left from certificates that were revoked before.
+// revokeAdmin revokes admin@NAME and its grants. Grants can be left from certificates that were revoked before.
 func (a *Authority) revokeAdmin(ctx context.Context, admin string, resp *controllerv1.RevokeCertificateResponse) (err error) {
 	resp.Serials, err = a.revokeSubject(ctx, admin)
 	if err != nil && !errors.Is(err, errdefs.ErrNotFound) {

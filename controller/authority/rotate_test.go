@@ -26,8 +26,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// twoLevels gives each agent and the controller a bundle of its own and a certificate of
-// the issuing CA, which lies in files, as in a fleet that init made.
+// useTwoLevelPKI gives each agent and the controller its own root bundle and a certificate from the issuing CA. The CA is
+// stored in files, as in a fleet that init has created.
 func (f *fleet) twoLevels(clk *clock) {
 	f.now = clk.now
 	issuing := f.replaceIssuingCA(3 * 365 * 24 * time.Hour)
@@ -67,7 +67,7 @@ func (a admin) offerRoot(c controllerv1.ControllerServiceClient) (*controllerv1.
 	})
 }
 
-// certifyIssuingCA is the new root's certificate for an issuing CA that was offered.
+// certifyIssuingCA returns the new root's certificate for an issuing CA that was offered.
 func (a admin) certifyIssuingCA(issuing *controllerv1.IssuingCertificate, clk *clock) []byte {
 	cert := must(a.next.CrossSign(must(parseCertificate(issuing.GetCertificate())), 365*24*time.Hour, clk.now()))
 	return pki.EncodeCertificates([]*x509.Certificate{cert})
@@ -89,7 +89,7 @@ func trustStatesByHolder(all []*controllerv1.TrustHolder) map[string]string {
 	return m
 }
 
-// people gives a person a certificate of a root, and the bundle.
+// issueUserCertificate gives a user a certificate from a root, and the root bundle.
 func (f *fleet) person(ca *pki.CA, role, name string, roots []byte, now time.Time) {
 	f.Issue(ca, role, name, now, time.Hour)
 	f.Write(name+".roots", roots)
@@ -123,7 +123,7 @@ func TestRootRotationLosesNobody(t *testing.T) {
 		t.Errorf("%d roots before one was added", n)
 	}
 
-	for range 2 { // again, the answer being lost
+	for range 2 { // a retry after a lost response
 		added, err := a.addRoot(c.client, offered, clk)
 		if err != nil {
 			t.Fatal(err)
@@ -137,8 +137,7 @@ func TestRootRotationLosesNobody(t *testing.T) {
 		}
 	}
 
-	// The old admin certificate is good as long as the old root is, which is not dropped
-	// while somebody would be shut out.
+	// The old admin certificate is valid as long as the old root, which is not dropped while that would lock somebody out.
 	dropped, err := c.client.DropRoots(t.Context(), &controllerv1.DropRootsRequest{Sha256: a.hash()})
 	if err != nil {
 		t.Fatalf("DropRoots: %v", err)
@@ -174,7 +173,7 @@ func TestRootRotationLosesNobody(t *testing.T) {
 		t.Errorf("a viewer below the old root: %v", err)
 	}
 
-	// Back after all that, and after the end of its certificate.
+	// The agent returns after the rotation, and after its certificate has expired.
 	clk.add(40 * 24 * time.Hour)
 	if err := c.renewOwn(t.Context()); err != nil {
 		t.Fatal(err)
@@ -223,7 +222,7 @@ func TestRotationResumesWhereverTheControllerWasKilled(t *testing.T) {
 	offered := must(a.offerRoot(c.client))
 	again()
 
-	// The certificate of the issuing CA is given, and nothing more.
+	// Only the certificate of the issuing CA was stored.
 	if err := c.store.Trust.PutNewIssuingCert(t.Context(), "controller-1", a.certifyIssuingCA(offered.GetIssuing()[0], clk)); err != nil {
 		t.Fatal(err)
 	}
@@ -260,7 +259,7 @@ func TestRotationResumesWhereverTheControllerWasKilled(t *testing.T) {
 		t.Error(err)
 	}
 
-	// A store of before, or of somebody else, brings the old root back as little as a lost one.
+	// Like a lost store, an older or a foreign store does not bring the old root back.
 	c.kill()
 	if err := os.RemoveAll(filepath.Join(f.Dir, "state", "store")); err != nil {
 		t.Fatal(err)
@@ -281,8 +280,6 @@ func TestRotationResumesWhereverTheControllerWasKilled(t *testing.T) {
 	}
 }
 
-// What was seen with two controllers: one told an agent of the new root, and the other,
-// which had not heard of it, renewed the agent's certificate below the old one alone.
 func TestRecoveredControllerIgnoresWhatARotationLeftForItsPredecessor(t *testing.T) {
 	f := newFleet(t)
 	clk := &clock{t: time.Now()}
@@ -296,6 +293,8 @@ func TestRecoveredControllerIgnoresWhatARotationLeftForItsPredecessor(t *testing
 	}
 }
 
+// With two controllers, one had sent the new root to an agent. The other did not know that root yet, and renewed the
+// certificate of the agent under the old root only.
 func TestRenewWaitsUntilTheControllerKnowsANewRoot(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
@@ -312,7 +311,7 @@ func TestRenewWaitsUntilTheControllerKnowsANewRoot(t *testing.T) {
 	both := []*x509.Certificate{f.CA.Certificate(), a.next.Certificate()}
 	host := f.Creds("pve1")
 	func() {
-		c.rootsLock.Lock() // it does not hear of it yet
+		c.rootsLock.Lock() // keeps the controller from adopting the new root
 		defer c.rootsLock.Unlock()
 		if ok, err := c.putRoots(t.Context(), pki.EncodeBundle(1, both), must2(c.store.Trust.Roots(t.Context()))); !ok || err != nil {
 			t.Fatalf("putRoots = %t, %v; want true", ok, err)
@@ -373,8 +372,8 @@ func TestCertificateThatIsSignedWhileTheRootsChangeIsRememberedBelowBoth(t *test
 	}
 }
 
-// Nobody speaks to a controller whose list cannot be verified: not even the admin whose
-// rotation was cut off before step 4, and who could go on with it no more.
+// No peer talks to a controller whose revocation list cannot be verified. That would include an admin whose rotation was
+// interrupted before step 4, who could then never finish it.
 func TestRevocationDuringARotationIsValidUnderBothRoots(t *testing.T) {
 	f := newFleet(t, "pve1", "pve2")
 	clk := &clock{t: time.Now()}
@@ -399,7 +398,7 @@ func TestRevocationDuringARotationIsValidUnderBothRoots(t *testing.T) {
 	known("what was revoked meanwhile")
 }
 
-// It has its issuing CA still, and a change of roots has every controller renew.
+// A revoked controller still has its issuing CA, and a change of roots makes every controller renew its certificate.
 func TestRevokedControllerStaysRevokedInARotation(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
@@ -424,7 +423,7 @@ func TestRevokedControllerStaysRevokedInARotation(t *testing.T) {
 	}
 	c.kill()
 
-	// As one that was off all the while.
+	// Like a controller that was off during the rotation.
 	for name, data := range before {
 		f.Write(name, data)
 	}
@@ -453,7 +452,7 @@ func TestOldRootKeyIsUselessAfterARotation(t *testing.T) {
 	f.twoLevels(clk)
 	c := f.startController()
 
-	// Before, the thief is whoever they like, but no rotation is theirs.
+	// Before the rotation, the thief can impersonate anybody, but cannot start a rotation.
 	thief := admin{f, must(pki.NextCA(f.CA.Certificate(), time.Hour, clk.now().Add(time.Minute))), []byte("guessed")}
 	_, err := thief.offerRoot(c.client)
 	expect.Error(t, err, errdefs.ErrDenied, "fleet's key")
@@ -506,7 +505,7 @@ func TestOldRootKeyIsUselessAfterARotation(t *testing.T) {
 		t.Errorf("an admin of the old root: %v", err)
 	}
 
-	// The agent does not take it back, nor a controller below it.
+	// The agent accepts neither the old root nor a controller whose certificate chains to it.
 	agent := f.agents["pve1"]
 	if _, err := agent.Creds().SetRoots(append(f.CA.Cert(), a.next.Cert()...)); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("the old root, told again: %v", err)

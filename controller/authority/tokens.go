@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// tokenLife is the default lifetime of a token, and maxTokenLife the longest. tokenRetention is how long an
-	// expired token is still listed.
+	// defaultTokenLifetime and maxTokenLifetime say how long a token is valid. tokenRetention is how long an expired token
+	// is still listed.
 	tokenLife      = 15 * time.Minute
 	maxTokenLife   = 7 * 24 * time.Hour
 	tokenRetention = 24 * time.Hour

@@ -25,8 +25,8 @@ import (
 // unknown is the serial number of a certificate that nobody has seen.
 const unknown = "abcabcabcabcabcabcabcabcabc"
 
-// toldUntil waits for what holds some time after an agent was told the trust in force, and
-// the controller has learned from its answer.
+// waitAfterPush waits for a condition that becomes true some time after an agent has received the current trust, and the
+// controller has processed the response.
 func (a *Authority) toldUntil(holds func() bool) {
 	for {
 		a.pusher.mu.Lock()
@@ -87,12 +87,12 @@ func TestRevocationTakesEffectEverywhereWithinFiveSeconds(t *testing.T) {
 	if _, err := c.client.RevokeCertificate(t.Context(), &controllerv1.RevokeCertificateRequest{Serial: "no number"}); !errors.Is(err, errdefs.ErrInvalid) {
 		t.Errorf("revoking a malformed serial: got %v, want invalid", err)
 	}
-	// Nobody is to believe that a mistyped number has locked somebody out.
+	// A mistyped serial number must not look like a successful revocation.
 	if _, err := c.client.RevokeCertificate(t.Context(), &controllerv1.RevokeCertificateRequest{Serial: "abc"}); !errors.Is(err, errdefs.ErrNotFound) {
 		t.Errorf("revoking an unknown serial: got %v, want not found", err)
 	}
 
-	// An agent that is revoked is spoken to no more.
+	// The controller no longer talks to a revoked agent.
 	c.revokeNow(t, strings.ToUpper(f.Serial("pve3")[:10]))
 	f.waitForRevocationList(2, "pve1", "pve2")
 	client, err := c.controller.Client("pve3", f.agents["pve3"].Address())
@@ -104,7 +104,7 @@ func TestRevocationTakesEffectEverywhereWithinFiveSeconds(t *testing.T) {
 	}
 }
 
-// A list that its own signer is on would be taken by nobody, and none after it.
+// No peer would accept a revocation list that names its own signer, nor any later list.
 func TestControllerCannotRevokeItsOwnChain(t *testing.T) {
 	f := newFleet(t, "pve1")
 	c := f.startController()
@@ -134,12 +134,12 @@ func TestControllerCannotRevokeItsOwnChain(t *testing.T) {
 	f.waitForRevocationList(1, "pve1")
 }
 
-// It has the key of an issuing CA, and would sign itself a certificate that is on no list.
+// A revoked controller has the key of an issuing CA, and could issue itself a certificate that is not revoked.
 func TestRevokedControllerStopsAndCannotRestart(t *testing.T) {
 	f := newFleet(t, "pve1")
 	c := f.startController()
 
-	// As another controller does it, with the store that they share.
+	// Revoke the controller as another controller would, through the shared store.
 	other := must(f.CA.NewIssuing("controller-2", time.Hour, time.Now()))
 	list := must(other.SignRevocations(1, map[string]time.Time{f.Serial("controller-1"): time.Now()}, time.Now()))
 	if ok, err := c.store.Trust.PutRevocations(t.Context(), list.PEM(), 0); !ok || err != nil {
@@ -163,7 +163,7 @@ func TestRevokedControllerStopsAndCannotRestart(t *testing.T) {
 	}
 	ended("after a start", f.serve(t.Context(), make(chan *Authority, 1)))
 
-	// The root has changed without it, so that it knows none of those in the store.
+	// The root was rotated without this controller, which therefore knows none of the roots in the store.
 	st := must(f.openStore())
 	next := must(pki.NextCA(f.CA.Certificate(), time.Hour, time.Now()))
 	sealed := must(seal(f.Key(), rootsPurpose, pki.EncodeBundle(1, []*x509.Certificate{next.Certificate()})))
@@ -174,7 +174,7 @@ func TestRevokedControllerStopsAndCannotRestart(t *testing.T) {
 	ended("after a start below another root", f.serve(t.Context(), make(chan *Authority, 1)))
 }
 
-// It may not have heard yet, and be asked at that moment.
+// A controller may be asked to sign before it has learned of its own revocation.
 func TestRevokedControllerSignsNoList(t *testing.T) {
 	f := newFleet(t, "pve1")
 	c := f.startController()
@@ -296,7 +296,7 @@ func TestRevocationListSurvivesLossOfStore(t *testing.T) {
 			two := f.startController()
 			two.toldUntil(func() bool { return two.creds.Revocations().Number() > 0 }) // its own file, or the agent's answer
 
-			// What is revoked next is beside what was.
+			// The next revocation is added to the earlier ones.
 			two.revokeNow(t, unknown)
 			if got := two.creds.Revocations(); !got.Has(unknown) || !got.Has(f.Serial("viewer-1")) {
 				t.Errorf("list %d = %v, want both the old and the new revocation", got.Number(), got.Serials())
@@ -313,7 +313,7 @@ func TestControllerThatLostItsListAddsToWhatTheAgentsHave(t *testing.T) {
 	must(f.agents["pve1"].Creds().SetRevocations(theirs.PEM()))
 	f.stopAgent("pve1")
 	c := f.startController()
-	c.revokeNow(t, unknown) // number 1, older than what the agent goes by
+	c.revokeNow(t, unknown) // list number 1, which is older than the agent's list
 	f.startAgent("pve1")
 	f.waitForRevocationList(8, "pve1")
 	if got := f.agents["pve1"].Creds().Revocations(); !got.Has(unknown) || !got.Has("def") {
@@ -363,7 +363,7 @@ func TestGossipKeyRotationLosesNoReachablePeer(t *testing.T) {
 
 	for _, name := range []string{"pve1", "pve2"} {
 		rings := f.agents[name].Keyrings()
-		// From one ring to the next nobody sends with what another cannot receive.
+		// Between two consecutive key rings, no peer sends with a key that another peer lacks.
 		for i := 1; i < len(rings); i++ {
 			has := func(ring [][]byte, key []byte) bool {
 				return slices.ContainsFunc(ring, func(k []byte) bool { return bytes.Equal(k, key) })
@@ -377,7 +377,7 @@ func TestGossipKeyRotationLosesNoReachablePeer(t *testing.T) {
 		}
 	}
 
-	// One that was off gets it when it is back, and so does a controller from the store.
+	// An agent that was off gets the key when it returns. A controller gets the key from the store.
 	f.startAgent("pve3")
 	for done := false; !done; {
 		<-f.Sent

@@ -2,8 +2,8 @@
 // make the off-site copies, because the controller's service can reach neither a mounted folder nor root's files.
 //
 // Two rules protect a good backup from a controller that has lost its records. Nothing is written until a Spec was
-// applied. And retention deletes only the files of the series that the records name, so new records begin a new one.
-// Package backup has the file format and the places.
+// applied. And retention deletes only the files of the series that the records name, so new records begin a new series.
+// Package backup has the file format and the destinations.
 package backups
 
 import (
@@ -34,7 +34,7 @@ const (
 	inS3         = controllerv1.BackupPlaceKind_BACKUP_PLACE_KIND_S3
 )
 
-// copyKinds are the places that get a copy of the controller's file.
+// copyKinds are the destinations that get a copy of the controller's file.
 var copyKinds = []kind{onHosts, inFolder, inS3}
 
 const (
@@ -42,14 +42,14 @@ const (
 	keepNearby = 3
 	// hostCopies is how many hosts get a copy.
 	hostCopies = 2
-	// renewAfter is the age at which a backup is written although nothing has changed. That finds a broken place.
+	// renewAfter is the age at which a backup is written although nothing has changed. That reveals a broken destination.
 	renewAfter = 24 * time.Hour
 	// settle is the delay that combines the changes of one command into one backup.
 	settle = 200 * time.Millisecond
 	// The pause after a failure doubles from firstRetry to idleCheck, which is also the pause between two checks.
 	firstRetry = 30 * time.Second
 	idleCheck  = time.Hour
-	// listTimeout bounds the listing of one place.
+	// listTimeout bounds the listing of one destination.
 	listTimeout = 30 * time.Second
 )
 
@@ -73,12 +73,12 @@ type Backups struct {
 	cfg   Config
 	fleet *fleet.Fleet
 	own   backup.Folder
-	// Each place has its own worker, so that a slow bucket delays no other copy.
+	// Each destination has its own worker, so that a slow bucket delays no other copy.
 	workers map[kind]*worker
 	forced  atomic.Bool // the next check writes a backup in any case
 
 	mu        sync.Mutex
-	answering map[string]string // the agents' addresses and versions at the last Observed, by host
+	answering map[string]string // the agents' addresses and versions at the last HandleObservation, by host
 }
 
 // New returns the backups of a fleet. It does no I/O.
@@ -101,7 +101,7 @@ func (b *Backups) RunEnded(record *controllerv1.RunRecord) {
 	b.Check()
 }
 
-// Observed calls Check if other agents answer than at its last call.
+// HandleObservation calls RequestBackup if the reachable agents have changed since its last call.
 func (b *Backups) Observed() {
 	now := map[string]string{}
 	for name, h := range b.fleet.Observer.All() {
@@ -179,7 +179,7 @@ func (b *Backups) Create(ctx context.Context) (*controllerv1.CreateBackupRespons
 	return resp, err
 }
 
-// Status returns the state of each place.
+// Status returns the state of each destination.
 func (b *Backups) Status(ctx context.Context) ([]*controllerv1.BackupStatus, error) {
 	status, err := b.fleet.Store.Backups.Get(ctx)
 	var all []*controllerv1.BackupStatus
@@ -195,8 +195,8 @@ func (b *Backups) Status(ctx context.Context) ([]*controllerv1.BackupStatus, err
 	return all, err
 }
 
-// recordAttempt stores the state of a place with the result of an attempt, and returns that result. An attempt that was
-// cancelled says nothing about the place.
+// recordAttempt stores the state of a destination with the result of an attempt, and returns that result. A cancelled
+// attempt says nothing about the destination.
 func (b *Backups) recordAttempt(ctx context.Context, k kind, p store.BackupPlace, result error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()

@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// slowestRate is the least speed of a transfer with its reading back, in bytes per second.
+// minTransferRate is the lowest speed of a transfer, including its verification, in bytes per second.
 const slowestRate = 50 << 10
 
 func transferTimeout(bytes int64) time.Duration {
@@ -68,7 +68,7 @@ func (h host) wrapError(err error) error {
 	return fmt.Errorf("on %s: %w", h.name, err)
 }
 
-// copyLatest copies the latest backup to the places of a kind, unless it is there.
+// copyLatest copies the latest backup to the destinations of the given kind that lack it.
 func (b *Backups) copyLatest(ctx context.Context, k kind) error {
 	status, err := b.fleet.Store.Backups.Get(ctx)
 	if err != nil {
@@ -83,7 +83,7 @@ func (b *Backups) copyLatest(ctx context.Context, k kind) error {
 	return nil
 }
 
-// copyToHosts gives a backup to the first hostCopies hosts that take it. It skips agents that are too old.
+// copyToHosts sends a backup to the first hostCopies hosts that accept it. It skips agents that are too old.
 func (b *Backups) copyToHosts(ctx context.Context, file backup.File, last store.BackupPlace) error {
 	var keepers []string
 	var failure error

@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// listing is the content of one place.
+// listing is the content of one destination.
 type listing struct {
 	kind   kind
 	place  string
@@ -33,7 +33,7 @@ func (l *listing) read(ctx context.Context, from backup.Source) (err error) {
 	return err
 }
 
-// listDestinations lists all places at once, and returns the nearest first.
+// listDestinations lists all destinations at once, and returns the nearest first.
 func (b *Backups) listDestinations(ctx context.Context) ([]*listing, error) {
 	specs, err := b.fleet.Clusters(ctx)
 	if err != nil {
@@ -74,7 +74,7 @@ func (b *Backups) listDestinations(ctx context.Context) ([]*listing, error) {
 	return all, ctx.Err()
 }
 
-// List returns the copies of this fleet's backups in all places.
+// List returns the copies of this fleet's backups at all destinations.
 func (b *Backups) List(ctx context.Context) (*controllerv1.ListBackupsResponse, error) {
 	all, err := b.listDestinations(ctx)
 	resp := new(controllerv1.ListBackupsResponse)
@@ -96,7 +96,7 @@ func (b *Backups) List(ctx context.Context) (*controllerv1.ListBackupsResponse, 
 	return resp, err
 }
 
-// Get opens a backup in the nearest place that has it.
+// Get opens a backup at the nearest destination that has it.
 func (b *Backups) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	if _, here := b.ownFile(ctx, name); here {
 		return b.own.Get(ctx, name)

@@ -19,13 +19,13 @@ import (
 type offSite struct {
 	where string                   // for people
 	ways  []*homelabv1.BackupPlace // as each of those Specs names it; their credentials can differ
-	keep  int                      // the highest of theirs
+	keep  int                      // the highest retention among those Specs
 }
 
 // keepAll is ten years of daily backups.
 const keepAll = 3650
 
-// offSites returns the places of a kind. Each gets every backup, so no Spec can end the copies of another.
+// offSiteDestinations returns the destinations of the given kind. Each gets every backup, so no Spec can stop the copies of another.
 func offSites(specs fleet.Clusters, k kind) (all []*offSite) {
 	for _, c := range specs {
 		var way *homelabv1.BackupPlace
@@ -65,7 +65,7 @@ func (o *offSite) isSameDestination(where string) bool {
 	return path.Clean(o.where) == path.Clean(where)
 }
 
-// tryHosts calls use with one host after the other, until a host is set up for the place. It returns that host.
+// tryHosts calls use with one host after the other, until a host is set up for the destination. It returns that host.
 func (o *offSite) tryHosts(hosts []host, use func(backup.Agent) error) (by string, failure error) {
 	for _, way := range o.ways {
 		by, err := throughAHost(hosts, way, use)
@@ -92,7 +92,8 @@ func throughAHost(hosts []host, place *homelabv1.BackupPlace, use func(backup.Ag
 	return "", cmp.Or(refused, errdefs.Errorf(errdefs.ErrUnavailable, "no host is reachable"))
 }
 
-// copyOffSite copies the latest backup to each place of a kind that lacks it. It forgets the places that no Spec names.
+// copyOffSite copies the latest backup to each destination of the given kind that lacks it. It forgets the destinations
+// that no Spec names.
 func (b *Backups) copyOffSite(ctx context.Context, k kind, status store.BackupStatus) error {
 	specs, err := b.fleet.Clusters(ctx)
 	if err != nil {

@@ -44,7 +44,7 @@ func deletionKey(snap *homelabv1.Snapshot) string {
 	return fmt.Sprintf("%.12x", sha256.Sum256(fmt.Append(nil, snap.GetName(), snap.GetSha256(), snap.GetAt().AsTime().UnixNano())))
 }
 
-// LeaveOut records that a person deletes snapshots. Otherwise each backup would carry them on from the one before.
+// ExcludeSnapshots records that a user deletes snapshots. Otherwise each backup would copy them from the previous backup.
 func (b *Backups) LeaveOut(ctx context.Context, snapshots []*homelabv1.Snapshot) error {
 	_, err := b.fleet.Store.Backups.Change(ctx, func(s *store.BackupStatus) {
 		for _, snap := range snapshots {
@@ -113,7 +113,7 @@ func (b *Backups) snapshotsInOwnBackups(ctx context.Context) (all []snapshotCopy
 
 		for i, snap := range c.Snapshots() {
 			if token, err := k3s.ParseToken(snap.Tokens.Server); err == nil && snap.GetCluster() == "" {
-				snap.Cluster = token.CAHash // as an agent tells it
+				snap.Cluster = token.CAHash // as an agent reports it
 			}
 
 			open := func(ctx context.Context) (io.ReadCloser, k3s.Tokens, error) {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// worker serialises the work on one place, and repeats it after a failure.
+// worker serialises the work on one destination, and retries it after a failure.
 type worker struct{ wakeup, busy chan struct{} }
 
 func newWorker() *worker {

@@ -32,7 +32,7 @@ type draft struct {
 	contents  backup.Contents
 	snapshots []candidates
 	digest    string
-	selftest  store.Owner // its records stay out
+	selftest  store.Owner // its records are excluded
 }
 
 // collectDraft collects the content of a backup, or returns errNoSpec.

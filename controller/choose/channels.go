@@ -21,9 +21,9 @@ import (
 const (
 	// channelTimeout bounds a question to the channel server, because a person waits for the plan.
 	channelTimeout = 10 * time.Second
-	// channelKeep is how long an answer is used again: from a plan to its confirmation.
+	// channelCacheTTL is how long an answer is cached: long enough to confirm a plan.
 	channelKeep = 5 * time.Minute
-	// channelHosts is the most hosts that ask at once. Some may have no internet.
+	// maxChannelHosts is how many hosts query the channel server at once. Some may have no internet.
 	channelHosts = 8
 	// patchCheckEvery is the time between two checks for a newer patch, also after a failure.
 	patchCheckEvery = 24 * time.Hour
@@ -155,7 +155,7 @@ func (c *Chooser) askChannel(ctx context.Context, sp *spec.Spec, ch k3s.Channel)
 	return k3s.Version{}, errdefs.Errorf(errdefs.ErrRefused, "cannot find out the k3s release of channel %s\n  %s", ch, reason)
 }
 
-// firstAnswering returns the first hosts by name that answer, channelHosts at most.
+// firstReachableHosts returns up to maxChannelHosts reachable hosts, in the order of their names.
 func firstAnswering(all map[string]fleet.HostState) map[string]fleet.HostState {
 	hosts := map[string]fleet.HostState{}
 	for _, name := range slices.Sorted(maps.Keys(all)) {

@@ -73,7 +73,7 @@ func (c *Chooser) Complete(ctx context.Context, req *request.Request, sshKeys []
 	return nil
 }
 
-// resolveInput returns what the store has for the choices.
+// resolveInput returns the stored data from which values are assigned automatically.
 func (c *Chooser) resolveInput(ctx context.Context, short *spec.Spec) (resolve.Input, error) {
 	mem, err := c.Stored(ctx, short)
 	if err != nil {
@@ -113,7 +113,7 @@ func setHosts(in *resolve.Input, hosts map[string]fleet.HostState) {
 	}
 }
 
-// resolveFully resolves until nothing more is needed. Each round answers something for good, so it ends.
+// resolveFully calls package resolve until it needs no more answers. Each round settles at least one question, so the loop ends.
 func (c *Chooser) resolveFully(ctx context.Context, in resolve.Input, hosts map[string]fleet.HostState) (result resolve.Result, err error) {
 	in.InUse = map[netip.Addr]bool{}
 	in.Unprobed = map[string]string{}

@@ -16,8 +16,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// answerVersion finds the version for a Spec that leaves it open. A cluster shows it itself: its channel may have
-// moved since, and a version that was set in the last Spec may never have been installed.
+// answerVersion finds the version for a Spec that leaves it open. For an existing cluster, that is the running version: the
+// channel may have moved since, and a version that was set in the last Spec may never have been installed.
 func (c *Chooser) answerVersion(ctx context.Context, in *resolve.Input, result resolve.Result) (err error) {
 	channel := result.Needs.Channel
 	last := ""
@@ -76,7 +76,7 @@ func (c *Chooser) runningVersion(ctx context.Context, sp *spec.Spec) (string, er
 	return "", nil
 }
 
-// orPin adds the line that settles the version to an error.
+// addPinHint adds to an error the line of the Spec that pins the version.
 func orPin(err error, sp *spec.Spec, ch k3s.Channel) error {
 	return fmt.Errorf("%w\n  or set the version in %s, for example: k3s: {version: %s}", err, sp.File, ch.Example())
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// probesLast is how long an apply relies on the probes of its plan. New ones would delay its first step.
+// probeCacheTTL is how long an apply relies on the probes of its plan. New probes would delay its first step.
 const probesLast = time.Minute
 
 // probeResults is the result of the latest probes of the addresses that are set in the Spec.
@@ -28,8 +28,8 @@ type probeResults struct {
 	at     time.Time
 }
 
-// ProbeStated tells the planner which machines answer at the addresses that a Spec states for the first time. If a host
-// cannot probe, only the machines that the fleet knows count: its agent may be older than probes.
+// ProbeExplicitAddresses tells the planner which machines answer at the addresses that are newly set in a Spec. If a host
+// cannot probe, for example because its agent is too old, only the machines that the fleet knows count.
 func (c *Chooser) ProbeStated(ctx context.Context, req *request.Request, planned bool) error {
 	guests, err := c.Store.Guests.All(ctx)
 	if err != nil {
@@ -50,7 +50,7 @@ func (c *Chooser) ProbeStated(ctx context.Context, req *request.Request, planned
 		targets := c.Targets(ctx, req.Spec)
 		hosts := c.Observer.Cached(ctx, targets)
 		away := func(p resolve.Probe) bool { return hosts[p.Host].State != homelabv1.HostState_HOST_STATE_ONLINE }
-		if slices.ContainsFunc(probes, away) { // it may be back
+		if slices.ContainsFunc(probes, away) { // the host may be reachable again
 			hosts = c.Observer.Observe(ctx, targets)
 		}
 		last = &probeResults{probes: probes, at: c.Now()}

@@ -38,7 +38,7 @@ func (c *Cordons) fillRequest(s *homelabv1.Step, w fleet.State, req *agentv1.Run
 	case homelabv1.Action_ACTION_UNCORDON:
 		req.OwnCordonOnly = !rec.Cordoned || rec.CordonManaged
 	case homelabv1.Action_ACTION_DRAIN:
-		if s.GetKeepsBudgets() { // RecordDrain sees to that, because a window must tell it from other refusals
+		if s.GetKeepsBudgets() { // RecordDrain handles that, because a window must distinguish it from other refusals
 			req.Step = proto.CloneOf(s)
 			req.Step.KeepsBudgets = false
 		}
@@ -56,8 +56,8 @@ func (c *Cordons) fillRequest(s *homelabv1.Step, w fleet.State, req *agentv1.Run
 	}
 }
 
-// RecordDrain stores the cordon of a drain that succeeded, and ignores other steps. If pods have stayed on a Ready Node, it returns
-// them if the change goes on, a DrainBlockedError if the guest may not restart then, and ErrRefused if it would lose its disk.
+// RecordDrain stores the cordon of a drain that succeeded, and ignores other steps. If pods remain on a Ready Node, it returns
+// the pods if the change continues, a DrainBlockedError if the guest may not restart, and ErrRefused if the guest would lose its disk.
 func (c *Cordons) RecordDrain(ctx context.Context, s *homelabv1.Step, result *agentv1.StepResult) (*homelabv1.Override, error) {
 	if s.GetAction() != homelabv1.Action_ACTION_DRAIN {
 		return nil, nil

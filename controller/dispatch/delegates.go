@@ -53,7 +53,7 @@ func (d *delegates) fillRequest(ctx context.Context, s *homelabv1.Step, w fleet.
 	return nil
 }
 
-// memberOf returns the Node and etcd member of a step's guest. A Node that is uncordoned was unknown in w if the run has started
+// nodeRefOf returns the Node and etcd member of a step's guest. The Node to uncordon is unknown in w if this run has started
 // the cluster.
 func (d *delegates) memberOf(ctx context.Context, s *homelabv1.Step, w fleet.State) (*homelabv1.MemberRef, error) {
 	member := d.run.assess(w).MemberRef(s.GetGuest())

@@ -33,7 +33,7 @@ type Config struct {
 	Stopped <-chan struct{}
 	// A host that stops answering while it fetches k3s is asked again every Poll, until HostTimeout has passed.
 	Poll, HostTimeout time.Duration
-	// A failing workload gets at least PodLeast. A wait for pods may last PodExtra longer while something is under way.
+	// A failing workload gets at least PodMinWait. A wait for pods may last PodExtraWait longer while something is in progress.
 	PodLeast, PodExtra time.Duration
 }
 

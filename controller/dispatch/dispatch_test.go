@@ -14,8 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-// What is left of a VM that a person cleared away is freed only when that is what
-// was asked for: the VMID may have been used since.
+// The leftovers of a VM that a user has removed are freed only on request, because the VMID may have been reused since.
 func TestLeftoversAreFreedOnlyByClearOrphans(t *testing.T) {
 	sp := fleettest.Parse(t, fleettest.Spec(1))
 	key, err := mark.NewKey([]byte("0123456789abcdef0123456789abcdef"))

@@ -254,7 +254,7 @@ func resolvedText(name, old, now string) remediation.Text {
 		name, old, now, remediation.Renew.To("to recreate them"))
 }
 
-// AttemptFailed notes that an attempt of a fetch failed, so that another host may download from the source.
+// RecordFailedAttempt records that an attempt of a fetch failed, so that another host may download from the source.
 func (f *Fetches) AttemptFailed(ctx context.Context, s *homelabv1.Step, cause error) {
 	t := f.transfers.lookup(imageKey(s))
 	host := s.GetHost()
@@ -277,7 +277,7 @@ func (f *Fetches) StepEnded(s *homelabv1.Step) {
 	}
 }
 
-// NoteEvent notes from an agent's event that a fetch makes progress, or that its source is faulty.
+// RecordEvent records from an agent's event that a fetch makes progress, or that its source is faulty.
 func (f *Fetches) NoteEvent(e *homelabv1.Event) {
 	key := imageKey(&homelabv1.Step{Id: e.GetStep()})
 	if key == "" {

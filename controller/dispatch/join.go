@@ -34,7 +34,7 @@ func (j *joiner) fillRequest(ctx context.Context, s *homelabv1.Step, req *agentv
 		return err
 	}
 
-	// After a rotation, no server accepts the new token from a k3s agent before that server has restarted.
+	// After a rotation, no server accepts the new token from a worker before that server has restarted.
 	if want.GetRole() == homelabv1.Role_ROLE_SERVER || !j.run.cluster.Rotated {
 		want.TokenId = j.run.cluster.TokenID
 	}
@@ -50,8 +50,8 @@ func (j *joiner) fillRequest(ctx context.Context, s *homelabv1.Step, req *agentv
 	return j.deleteOldNodePassword(ctx, req)
 }
 
-// withoutDeleted removes the addresses of the servers that left the Spec and have no VM after this run. A k3s agent keeps
-// the server that it uses while that is in the list.
+// withoutDeleted removes the addresses of the servers that left the Spec and have no VM after this run. A worker keeps
+// using its server as long as that server is in the list.
 func (j *joiner) withoutDeleted(addresses []string) []string {
 	for name, rec := range j.guests.all() {
 		if j.run.sp.Guests[name] != nil || rec.Role != spec.RoleServer {

@@ -49,7 +49,7 @@ func (n *Nodes) taintsUntilRestored(guest string) []string {
 	return nil
 }
 
-// Restore ends a join that has succeeded: it gives the Node the settings of the old one, and then lets pods onto it. It
+// RestoreSettings completes a successful join: it gives the Node the settings of the old Node, and then makes it schedulable. It
 // returns an unknown error while the cluster does not answer, and ignores other steps.
 func (n *Nodes) Restore(ctx context.Context, s *homelabv1.Step) error {
 	if s.GetAction() != homelabv1.Action_ACTION_JOIN {

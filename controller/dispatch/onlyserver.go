@@ -26,7 +26,7 @@ func (c *clusterRecord) expectRestore(ctx context.Context, server string, snap *
 	return c.putLocked(ctx, record)
 }
 
-// dropUnusedRestore removes such a snapshot from the record if the server has worked since.
+// dropUnusedRestore removes the snapshot of expectRestore from the record if the server has worked since.
 func (c *clusterRecord) dropUnusedRestore(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

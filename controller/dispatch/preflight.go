@@ -85,7 +85,7 @@ func (p *preflight) inspect(ctx context.Context) (assess.Inspection, error) {
 	return found, err
 }
 
-// checkLoss returns an error if the plan destroys the guest's VM, and that may take more than the plan named.
+// checkLoss returns an error if the plan destroys the guest's VM, and more may be lost than the plan has listed.
 func (p *preflight) checkLoss(s *homelabv1.Step, w fleet.State) error {
 	destroy := p.run.StepOf(s.GetGuest(), homelabv1.Action_ACTION_DESTROY)
 	if destroy.GetLoss() == nil || destroy.GetGeneration() != s.GetGeneration() {

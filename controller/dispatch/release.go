@@ -117,7 +117,7 @@ func (r *Release) Close() {
 }
 
 // waitForFiles waits until a step can install k3s, and returns the files that its host has for it. The work begins with the
-// first step that is not on an image, so that the release does not take the line from the image that the VMs wait for.
+// first step that is not on an image, so that the release does not take bandwidth from the image that the VMs wait for.
 func (r *Release) waitForFiles(ctx context.Context, s *homelabv1.Step) (*homelabv1.K3SRelease, error) {
 	if action.Of(s.GetAction()).Subject == action.Image || !r.files.isAnyWanted() {
 		return nil, nil //nolint:nilnil // the step needs no release

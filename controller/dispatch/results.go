@@ -50,7 +50,7 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 	return rs.noteJoinedNode(ctx, guest, l, old)
 }
 
-// noteProgress notes what the later steps of the run must know of a step. old is the guest's record before its result.
+// recordProgress records what the later steps of the run must know of a step. old is the guest's record before the step's result.
 func (rs *Results) noteProgress(s *homelabv1.Step, l *agentv1.Learned, old records.Guest) {
 	switch guest := s.GetGuest(); s.GetAction() {
 	case homelabv1.Action_ACTION_TAKEOVER:

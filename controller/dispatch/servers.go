@@ -49,7 +49,7 @@ func (sv *servers) refresh(ctx context.Context) {
 	sv.recovered = names
 }
 
-// markUnavailable notes that no guest can join through this guest any more.
+// markUnavailable records that no guest can join through this guest any more.
 func (sv *servers) markUnavailable(guest string) {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()

@@ -34,19 +34,20 @@ func (r *run) fillStop(s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest
 	req.Force = forcesStop(r.state.Request.Op, condition, r.keepsDisks(s.GetGuest()))
 }
 
-// isMute reports whether a VM that was not off has answered neither through its guest agent nor through SSH. look may be nil.
+// isUnresponsive reports whether a VM that was not off has answered neither through its QEMU guest agent nor through SSH.
+// probe may be nil.
 func isMute(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) bool {
 	if vm == nil || vm.GetPower() == homelabv1.Power_POWER_STOPPED { // the run may start it first
 		return false
 	}
-	if look == nil && vm.GetPower() == homelabv1.Power_POWER_RUNNING { // nobody has asked it
+	if look == nil && vm.GetPower() == homelabv1.Power_POWER_RUNNING { // the VM was not probed
 		return false
 	}
 	return !fact.IsYes(vm.GetGuestAgent()) && !fact.IsYes(look.GetGuestAgent()) && !fact.IsYes(look.GetSsh())
 }
 
-// forcesStop reports whether a mute VM loses its power without a shutdown: if none of its disks stays, or to repair it once its
-// fault has lasted long enough to be proven.
+// forcesStop reports whether an unresponsive VM is powered off without a shutdown. That happens if none of its disks is
+// retained, or to repair the VM once its fault has lasted long enough to be proven.
 func forcesStop(op *assess.Operation, c assess.Condition, keepsDisks bool) bool {
 	repairs := op == nil || op.Is(assess.OpRestart, assess.OpRecreate, assess.OpUndo, assess.OpRestore, assess.OpForgetCluster)
 	hangs := c.Health == assess.Unhealthy && c.Due

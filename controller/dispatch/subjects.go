@@ -81,7 +81,7 @@ func (su *subjects) halfBuilt(s *homelabv1.Step) (records.Guest, error) {
 	return rec, errdefs.Errorf(errdefs.ErrRefused, "%s has no record of starting to create %s as VM %d", s.GetHost(), s.GetGuest(), s.GetVmid())
 }
 
-// recordForPurge returns the record of a guest that is deleted for good. Its VM may be gone already, or may never have
+// recordForPurge returns the record of a guest that is deleted permanently. Its VM may be gone already, or may never have
 // existed; then the step only removes the record.
 func (su *subjects) recordForPurge(s *homelabv1.Step, w fleet.State) (records.Guest, error) {
 	hasVM := slices.ContainsFunc(w.Hosts[s.GetHost()].Observation.GetVms(), func(vm *homelabv1.VirtualMachine) bool { return vm.GetVmid() == s.GetVmid() })
@@ -100,8 +100,8 @@ func (su *subjects) recordForPurge(s *homelabv1.Step, w fleet.State) (records.Gu
 	return rec, nil
 }
 
-// recordForClusterStep returns the record of the guest that a cluster step or a snippet is about. That guest may be on another host, or may no
-// longer exist. A snapshot may name no guest; then member returns the server that takes it.
+// recordForClusterStep returns the record of the guest that a cluster step or a snippet is about. That guest may be on another
+// host, or may no longer exist. For a snapshot that names no guest, it returns the record of the server that takes the snapshot.
 func (su *subjects) recordForClusterStep(s *homelabv1.Step) (records.Guest, error) {
 	name := cmp.Or(s.GetGuest(), s.GetThrough())
 	rec, ok := su.guests.lookup(name)

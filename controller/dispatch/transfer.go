@@ -55,7 +55,7 @@ type role struct {
 	digest records.Image
 }
 
-// newTransfer returns a transfer. whole names the hosts that have the file already.
+// newTransfer returns a transfer. complete names the hosts that have the file already.
 func newTransfer(image *spec.Image, digest records.Image, whole []string) *transfer {
 	return &transfer{
 		image: image, digest: digest, listed: image.Checksums == "", whole: whole,
@@ -244,7 +244,7 @@ func (t *transfer) peers(host string) []string {
 	return append(whole, slices.DeleteFunc(before, func(h string) bool { return slices.Contains(whole, h) })...)
 }
 
-// attemptFailed notes that a host's attempt failed. If the host was downloading from the source, it loses that
+// attemptFailed records that a host's attempt failed. If the host was downloading from the source, it loses that
 // role. A host that was only chosen as the next reader keeps the role, and takes it with its next attempt.
 func (t *transfer) attemptFailed(host string) {
 	t.mu.Lock()
@@ -270,7 +270,7 @@ func (t *transfer) isReader(host string) bool {
 	return t.reader == host && t.promised.IsZero()
 }
 
-// downloadFailed notes that the reader failed after it had received some bytes. A source that repeatedly gets no further is faulty.
+// downloadFailed records that the reader failed after it had received some bytes. A source that repeatedly gets no further is faulty.
 // Without this limit, a source that always breaks off would be read forever, and from the start each time if it
 // cannot resume.
 func (t *transfer) downloadFailed(host string, received int64, why error) {
@@ -319,7 +319,7 @@ func (t *transfer) removeHost(host string) {
 	t.wake()
 }
 
-// markComplete notes that a host has the whole file, with that digest.
+// markComplete records that a host has the whole file, with that digest.
 func (t *transfer) markComplete(host string, digest records.Image) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -335,7 +335,7 @@ func (t *transfer) markComplete(host string, digest records.Image) {
 	t.wake()
 }
 
-// sourceFailed notes that the source cannot deliver the file, so that no other host tries.
+// sourceFailed records that the source cannot deliver the file, so that no other host tries.
 func (t *transfer) sourceFailed(host, why string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -235,8 +235,7 @@ func TestCancelledRunWaitsForNoDigest(t *testing.T) {
 	}
 }
 
-// Whatever fails and comes back: no two hosts read the source at once, and no host
-// is sent to itself.
+// Whichever hosts fail and return, no two hosts read the source at once, and no host is told to copy from itself.
 func TestAtMostOneHostReadsTheSource(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		tr := newTransfer(&spec.Image{Name: "noble"}, digestA, nil)
@@ -295,7 +294,7 @@ func TestTransferGivesUpOnAStalledSource(t *testing.T) {
 	}
 }
 
-// A host whose own way to the source is cut must not be the one to give it up for all.
+// A host that cannot reach the source must not make all other hosts give up on the source.
 func TestFailedReaderIsReplacedByAHostWithAsMuchData(t *testing.T) {
 	tr := newTransfer(&spec.Image{Name: "noble"}, digestA, nil)
 	received := map[string]int64{"pve1": 0, "pve2": 0}
@@ -311,7 +310,7 @@ func TestFailedReaderIsReplacedByAHostWithAsMuchData(t *testing.T) {
 		t.Errorf("peers of pve1 = %v, want only pve2", failed.peers)
 	}
 
-	// What pve2 did before ends in vain, and says nothing of the source.
+	// The earlier attempt of pve2 fails, which says nothing about the source.
 	if tr.isReader("pve2") {
 		t.Error("pve2 has not come for it yet")
 	}
@@ -321,7 +320,7 @@ func TestFailedReaderIsReplacedByAHostWithAsMuchData(t *testing.T) {
 		t.Error("isReader(pve2) = false after its join, want true")
 	}
 
-	// With more than the others have it goes on itself.
+	// A reader that has more data than the others remains the reader.
 	received["pve2"] = 10
 	tr.attemptFailed("pve2")
 	wantReader(t, mustJoin(t, tr, "pve2"))

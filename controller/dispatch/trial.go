@@ -12,7 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// trialTimeout is above the driver's own limit, so that its error arrives.
+// trialTimeout is longer than the driver's own timeout, so that the driver's error arrives.
 const trialTimeout = 6 * time.Minute
 
 // tryNewHost has the host on which a guest will be recreated prove that its storages create volumes. On the guest's own

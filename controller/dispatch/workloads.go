@@ -19,8 +19,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Workloads keeps the record of the workloads whose pods a run ends. Its methods return an unknown error if the pods cannot be
-// read, and ErrUnsupported if the agents are too old for that.
+// Workloads keeps the record of the workloads whose pods a run terminates. Its methods return an unknown error if the pods
+// cannot be read, and ErrUnsupported if the agents are too old to read pods.
 type Workloads struct {
 	run          *run
 	servers      *servers
@@ -41,7 +41,7 @@ func (ws *Workloads) Timeout(s *homelabv1.Step) time.Duration {
 	return spec.DefaultVerify
 }
 
-// NodeOf returns the Node on which the plan ends the pods of a guest, or "".
+// NodeOf returns the Node on which the plan terminates the pods of a guest, or "".
 func (ws *Workloads) NodeOf(guest string) string {
 	for _, s := range slices.Concat(ws.outages...) {
 		if s.GetGuest() == guest {
@@ -61,13 +61,13 @@ func (ws *Workloads) outageOf(s *homelabv1.Step) plan.Outage {
 	return plan.Outage{s}
 }
 
-// Moved returns the record.
+// LoadMoved returns the stored record of the workloads whose pods were moved.
 func (ws *Workloads) Moved(ctx context.Context) (records.Workloads, error) {
 	return ws.run.fleet.Store.Workloads.Get(ctx, ws.run.state.SpecID())
 }
 
-// Record stores how Ready the workloads are whose pods a step is about to end, so that any later run can wait for them. It does
-// that once for each outage, because the API may go down with its first guest.
+// RecordReadiness stores how Ready the workloads are whose pods a step is about to terminate, so that any later run can wait
+// for them. It does that once for each outage, because the API may go down with the outage's first guest.
 func (ws *Workloads) Record(ctx context.Context, s *homelabv1.Step) (*homelabv1.Impact, error) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -98,7 +98,7 @@ func (ws *Workloads) Record(ctx context.Context, s *homelabv1.Step) (*homelabv1.
 	return impact, nil
 }
 
-// Check returns how far workloads are.
+// ReadStates returns how far the given workloads have recovered.
 func (ws *Workloads) Check(ctx context.Context, asked records.Workloads) ([]*homelabv1.WorkloadState, error) {
 	if len(asked) == 0 {
 		return nil, nil
@@ -107,7 +107,7 @@ func (ws *Workloads) Check(ctx context.Context, asked records.Workloads) ([]*hom
 	return resp.GetStates(), err
 }
 
-// Conclude stores the result of a Check.
+// StoreStates stores the result of ReadStates.
 func (ws *Workloads) Conclude(ctx context.Context, asked records.Workloads, states []*homelabv1.WorkloadState, overdue records.Overdue) error {
 	now := ws.run.fleet.Now()
 	return ws.change(ctx, func(all records.Workloads) records.Workloads { return all.Observe(asked, states, now, overdue) })
@@ -145,7 +145,7 @@ func (ws *Workloads) fillRequest(ctx context.Context, s *homelabv1.Step, req *ag
 	return err
 }
 
-// Reach notes that the run has come to a step, even if the step turns out to be needless.
+// MarkReached records that the run has reached a step, even if the step turns out to be unneeded.
 func (ws *Workloads) Reach(s *homelabv1.Step) { ws.reached.set(s.GetNode(), true) }
 
 // pendingNodes returns the Nodes that the request drains later.
@@ -157,7 +157,7 @@ func (ws *Workloads) pendingNodes() []string {
 	return slices.DeleteFunc(nodes, ws.reached.get)
 }
 
-// Settle finishes what drains have left in the cluster, if w shows anything. It waits up to timeout for replacement pods.
+// FinishDrains cleans up what drains have left in the cluster, if w shows anything. It waits up to timeout for replacement pods.
 func (ws *Workloads) Settle(ctx context.Context, w fleet.State, timeout time.Duration) (err error) {
 	r := ws.run
 	if !w.HasRollingTaint(r.sp) {
@@ -183,12 +183,13 @@ func (ws *Workloads) emitForCluster(e *homelabv1.Event) {
 	ws.run.emit(e)
 }
 
-// DrainBlockedError says why pods stay on the Node of a guest that may not restart then.
+// DrainBlockedError says why pods remain on a Node, whose guest therefore may not restart.
 type DrainBlockedError string
 
 func (e DrainBlockedError) Error() string { return string(e) }
 
-// CheckBudgets returns a DrainBlockedError if a step must keep budgets, and one of them cannot open. Then no other pod has moved in vain.
+// CheckBudgets returns a DrainBlockedError if a step must respect PodDisruptionBudgets, and one of them can never allow a
+// disruption. Checking that first avoids evicting other pods for nothing.
 func CheckBudgets(s *homelabv1.Step, impact *homelabv1.Impact) error {
 	closed := slices.DeleteFunc(slices.Clone(impact.GetBudgets()), (*homelabv1.ClosedBudget).GetMayOpen)
 	if !s.GetKeepsBudgets() || len(closed) == 0 {

@@ -24,8 +24,8 @@ var errAbandoned = errors.New("cancelled, because the run was interrupted")
 // broken agent from blocking the run.
 func callTimeout(req *agentv1.RunRequest) time.Duration { return action.Deadline(req) + 5*time.Minute }
 
-// sendWithRetries sends a step until it has a final result. A failure that may be temporary gets a few attempts, and an
-// unknown result at least Timing.Answer.
+// sendWithRetries sends a step until it has a final result. A failure that may be temporary gets a few attempts. An
+// unknown result is retried for at least Timing.ResponseTimeout.
 func (r *run) sendWithRetries(s *homelabv1.Step, span tracing.Span) (result *agentv1.StepResult, v stepOutcome) {
 	var unknownSince time.Time
 	attempts := 0
@@ -121,7 +121,7 @@ func (r *run) attemptStep(s *homelabv1.Step, span tracing.Span, repeats bool) (r
 	case ctx.Err() != nil:
 		return nil, stepOutcome{err: context.Cause(ctx)}, false
 	case errors.Is(err, context.DeadlineExceeded):
-		return nil, stepOutcome{err: err}, false // the step has used up its own time
+		return nil, stepOutcome{err: err}, false // the step has timed out
 	case !errors.Is(err, errdefs.ErrBusy) && !errors.Is(err, errdefs.ErrUnavailable):
 		return nil, stepOutcome{err: err}, false
 	}

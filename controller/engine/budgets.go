@@ -15,7 +15,7 @@ import (
 // Pods that stay on the Node of a guest that restarts have one of three results: an override, which the summary names; a restart
 // that a window defers; or a refusal.
 
-// noteOverride adds to the summary that a step has left pods on its Node. stayed may be nil.
+// recordOverride adds to the summary that a step has left pods on its Node. stayed may be nil.
 func (g *workloadGuard) noteOverride(s *homelabv1.Step, stayed *homelabv1.Override) {
 	if stayed == nil {
 		return
@@ -24,7 +24,7 @@ func (g *workloadGuard) noteOverride(s *homelabv1.Step, stayed *homelabv1.Overri
 	g.progress.updateSummary(func(sum *homelabv1.Summary) { sum.Overrides = append(sum.Overrides, override) })
 }
 
-// noteUndrained notes the budgets that a stop without a drain has overridden.
+// recordUndrainedStop records the PodDisruptionBudgets that a stop without a drain has overridden.
 func (g *workloadGuard) noteUndrained(s *homelabv1.Step, impact *homelabv1.Impact) {
 	kept := workload.BlockedByBudgets(workload.BudgetsOn(s.GetNode(), impact))
 	if len(kept.Budgets) == 0 {
@@ -47,7 +47,7 @@ func (g *workloadGuard) deferForWorkloads(s *homelabv1.Step, impact *homelabv1.I
 	return dispatch.DrainBlockedError(why)
 }
 
-// deferRestart reports whether err only defers the restart of a step's guest, and leaves that step out then.
+// deferRestart reports whether err only defers the restart of a step's guest, and if so skips the step.
 func (g *workloadGuard) deferRestart(s *homelabv1.Step, err error) bool {
 	kept, ok := errors.AsType[dispatch.DrainBlockedError](err)
 	if !ok || !g.req.Options.Op.InWindow() {

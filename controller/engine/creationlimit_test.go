@@ -10,8 +10,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Of the guests that a plan creates, no more are at work on a host at once than it can bear, those that are
-// created and those that boot. Guests that exist and other hosts do not wait, and a failure makes room.
+// No more new guests are created or boot on a host at once than its limits allow. Existing guests and other hosts do not
+// wait, and a failure frees a slot.
 func TestNewGuestsDoNotCrowdAHost(t *testing.T) {
 	for _, limits := range []creationLimits{{created: 2, busy: 2}, {created: 1, busy: 3}} {
 		checkCreationLimits(t, limits)

@@ -74,8 +74,8 @@ func (dr *drainRecords) forgetReturned(w fleet.State) {
 	}
 }
 
-// endDrainForSpec ends the drain of a host for the run's Spec. It stays for the guests of other Specs, or heal would take them for
-// guests that have failed.
+// endDrainForSpec ends the drain of a host for the run's Spec. The drain remains for the guests of other Specs, or heal would
+// treat them as failed.
 func (dr *drainRecords) endDrainForSpec(w fleet.State, host string) {
 	table := dr.fleet.Store.Drains
 	all, err := table.All(dr.life)

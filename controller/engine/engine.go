@@ -1,7 +1,7 @@
 // Package engine runs one plan. It observes and plans again, checks the plan against what was confirmed, sends the steps to the
 // agents in their order, and records the results.
 //
-// A stageRun calls the parts in their order: planning makes the plan, run sends its steps, and recorder writes the run's record.
+// A stageRun calls its components in order: stagePlanner makes the plan, run sends its steps, and recorder writes the run's record.
 // Around the steps, maintenanceRecords, workloadGuard and rollback have one subject each. All report to one progress.
 //
 // Package reconcile holds the run lock, and decides what runs next. Package plan makes all decisions about guests, and package

@@ -28,7 +28,7 @@ type journal struct {
 	spec    string                 // the Spec that suggested fixes name, or empty; it does not change once steps run
 	send    func(*homelabv1.Event) // must not block
 	toStore *queue.Queue[*homelabv1.Event]
-	written int64 // only write uses it
+	written int64 // only storeEvents uses it
 
 	mu       sync.Mutex
 	queued   int64

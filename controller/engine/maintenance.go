@@ -47,7 +47,7 @@ type maintenanceTable interface {
 	Forget(context.Context, records.Machine) error
 }
 
-// machineInspector finds out how the machines are; see fleet.Fleet. A machine that does not answer is no error.
+// machineInspector reads the state of machines; see fleet.Fleet. An unreachable machine is not an error.
 type machineInspector interface {
 	Assess(*spec.Spec, fleet.State) *assess.State
 	Inspect(context.Context, fleet.Machines) (assess.Inspection, error)
@@ -93,13 +93,13 @@ func (mr *maintenanceRecords) recordRunStart(w fleet.State, p *homelabv1.Plan) e
 	return errors.Join(mr.storeOverrides(w), mr.storeSkipReasons(p))
 }
 
-// isAfterHostReboot reports whether the stage follows a host's reboot. A guest that looks well then has not passed its checks yet.
+// isAfterHostReboot reports whether the stage follows a host's reboot. A guest that looks healthy then has not passed its checks yet.
 func (mr *maintenanceRecords) isAfterHostReboot() bool {
 	awaitsHost := mr.req.Is(assess.OpUndrain) && mr.req.Options.Op.Reboot() != nil
 	return awaitsHost || mr.req.Is(assess.OpGate)
 }
 
-// expectHost stores by when a host that is drained for its reboot must be back. A person's drain has no such limit.
+// storeHostDeadline stores by when a host that is drained for its reboot must be back. A user's drain has no deadline.
 func (mr *maintenanceRecords) expectHost(w fleet.State, p *homelabv1.Plan) error {
 	op := mr.req.Options.Op
 	if op == nil || op.Host == "" {
@@ -130,7 +130,7 @@ func (mr *maintenanceRecords) storeOverrides(w fleet.State) (err error) {
 	return err
 }
 
-// storeSkipReasons stores why the confirmed plan leaves guests out. Later stages download no lists, and so would not see all reasons.
+// storeSkipReasons stores why the confirmed plan skips guests. Later stages download no package lists, and so would not see all reasons.
 func (mr *maintenanceRecords) storeSkipReasons(p *homelabv1.Plan) error {
 	reasons := whySkipped(p, p.GetNext().GetPreview())
 	for name, pk := range mr.req.Options.Inspection.Guests {
@@ -173,7 +173,8 @@ func installsIn(p *homelabv1.Plan) map[string]bool {
 	return guests
 }
 
-// storeMissed stores a failure for each guest whose confirmed update a later stage cannot install. Nobody may be watching that stage.
+// storeMissedUpdates stores a failure for each guest whose confirmed update a later stage cannot install, because that stage
+// may run unattended.
 func (mr *maintenanceRecords) storeMissed(w fleet.State, p *homelabv1.Plan) error {
 	op := mr.req.Options.Op
 	if !op.Is(assess.OpUpdate, assess.OpHostTurn) || op.InWindow() {
@@ -292,7 +293,8 @@ func (mr *maintenanceRecords) isLastCheck(s *homelabv1.Step) bool {
 	return mr.req.Is(assess.OpUpdate) && s.GetAction() == last
 }
 
-// storeAwaited forgets the VMs and containers that a person does without, and notes those of a host that the plan drains.
+// storeAwaitedVMs forgets the VMs and containers that the user does not want to wait for, and records those of a host that
+// the plan drains.
 func (mr *maintenanceRecords) storeAwaited(w fleet.State, p *homelabv1.Plan) error {
 	op := mr.req.Options.Op
 	if op == nil || len(goal.Blockers(p)) > 0 {

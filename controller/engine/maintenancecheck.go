@@ -13,8 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// recordRunEnd stores how the run has left its machines, and returns whether it is still complete. After a host's reboot, it is
-// only if their updates run.
+// recordRunEnd stores how the run has left its machines, and returns whether the run is still complete. After a host's
+// reboot, that requires the machines to run their updates.
 func (mr *maintenanceRecords) recordRunEnd(w fleet.State, p *homelabv1.Plan, complete bool) bool {
 	if complete && mr.isAfterHostReboot() && len(goal.Blockers(p)) == 0 {
 		complete = mr.checkReturned(w)
@@ -94,7 +94,7 @@ func (mr *maintenanceRecords) checkRuns(machine records.Machine) error {
 	return nil
 }
 
-// readPackages inspects a machine, and asks again for Timing.Answer.
+// readPackages inspects a machine, and retries for Timing.ResponseTimeout.
 func (mr *maintenanceRecords) readPackages(machine records.Machine) (pk *homelabv1.Packages, err error) {
 	name := machine.Name()
 	ask := fleet.Machines{Guests: []string{name}}

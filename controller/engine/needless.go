@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// A plan only announces a reboot. The result of the installation decides it, and may make later steps needless.
+// A plan only announces a reboot. The result of the installation decides whether it happens, and may make later steps unneeded.
 
 // mayStayOn reports whether a plan begins the update of a host. If the host's guests have stopped already, the update
 // is finished as announced.
@@ -23,7 +23,7 @@ func mayStayOn(w fleet.State, p *homelabv1.Plan) bool {
 	return p.GetDrain() != nil && !drained
 }
 
-// learnOfReboot notes what the result of a step says about a reboot. The caller holds mu.
+// recordRebootNeed records what the result of a step says about a reboot. The caller holds mu.
 func (pr *progress) learnOfReboot(s *homelabv1.Step, result *agentv1.StepResult) {
 	switch {
 	case result.GetLearned().GetRebootNeeded() != "":
@@ -62,7 +62,8 @@ func removesKernels(s *homelabv1.Step) bool {
 	return s.GetAction() == homelabv1.Action_ACTION_REMOVE_KERNELS || s.GetAction() == homelabv1.Action_ACTION_HOST_REMOVE_KERNELS
 }
 
-// keepKernels turns the failure of a removal of kernels into a warning, and reports whether it did. The update is done without it.
+// tolerateKernelRemovalFailure turns a failed removal of kernels into a warning, and reports whether it did. The update is
+// complete without that removal.
 func (pr *progress) keepKernels(s *homelabv1.Step, failure error) bool {
 	interrupted := errors.Is(failure, context.Canceled) || errors.Is(failure, store.ErrLockLost)
 	if failure == nil || interrupted || !removesKernels(s) {

@@ -20,7 +20,7 @@ type outage struct {
 	irreversible bool
 	// mayHaveLeft is true if a removal from the cluster has begun, and its result is not known.
 	mayHaveLeft bool
-	// lacksRemoval is true if the run has not removed all that it was to. An apply would not do that.
+	// lacksRemoval is true if the run has not finished its planned removals. An apply would not finish them.
 	lacksRemoval bool
 }
 

@@ -26,12 +26,12 @@ type progress struct {
 	mayHaveRun map[*homelabv1.Step]bool // the steps that were sent, unless the agent is known to have changed nothing
 	needless   int                      // the steps that were skipped, because their guests do not restart
 	reboots    map[string]bool          // by guest: its install has said that it needs a reboot
-	deferred   map[string]string        // by guest: why a window leaves its restart for the next one
-	leftUndone string                   // why the first step that failed did, or else why the first was skipped
+	deferred   map[string]string        // by guest: why its restart is deferred to the next window
+	leftUndone string                   // why the first step failed, or else why the first step was skipped
 	abandoned  []string                 // for people: what continues on the hosts after an interruption
 
-	mayStayOn   bool            // the host's installation may call its reboot off
-	calledOffBy *homelabv1.Step // that step, if it has
+	mayStayOn   bool            // the host's installation may make its reboot unneeded
+	calledOffBy *homelabv1.Step // that installation step, if it has
 }
 
 func newProgress() *progress {

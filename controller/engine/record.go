@@ -34,8 +34,8 @@ type recorder struct {
 	progress *progress
 	began    time.Time
 
-	record  *controllerv1.RunRecord // nil until begin
-	journal *journal                // nil until begin
+	record  *controllerv1.RunRecord // nil until beginRun
+	journal *journal                // nil until beginRun
 }
 
 // beginRun gives the run its number, its record and its journal. A second call does nothing.
@@ -114,7 +114,7 @@ func (rc *recorder) completeRun(ctx context.Context, sum *homelabv1.Summary, int
 }
 
 // abortRun completes the record, if there is one, of a run that starts no step. err says why; it is nil if the plan has
-// changed. abort returns the error for the caller.
+// changed. abortRun returns the error for the caller.
 func (rc *recorder) abortRun(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		err = stopReason(ctx) // err only names the call that was cut off

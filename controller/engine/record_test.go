@@ -6,7 +6,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// The words are those of runs; hlctl's exit codes agree with them.
+// The states are those that hlctl runs shows. hlctl's exit codes agree with them.
 func TestFinalStateOfARun(t *testing.T) {
 	for _, c := range []struct {
 		want string

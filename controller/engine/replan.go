@@ -34,7 +34,7 @@ type stagePlanner struct {
 
 // planWhenIdle observes and plans. Before it returns the plan, it waits for the steps of an earlier run, for Proxmox
 // locks and tasks on our guests, for an unreachable cluster, and for symptoms that must persist before the planner
-// acts on them. Each wait has a limit, and a pause ends it.
+// acts on them. Each wait has a timeout, and a pause cancels it.
 func (pl *stagePlanner) planWhenIdle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) {
 	if p, w := pl.planner.TakeIdlePlan(pl.req.Request); p != nil {
 		pl.fleet.TrackGuests(ctx, pl.req.Spec, &w, true)
@@ -185,7 +185,7 @@ func busyNote(p *homelabv1.Plan) string {
 	return ""
 }
 
-// checkChoices refuses choices that rest on a Spec which another run has replaced since.
+// checkChoices refuses automatically assigned values that are based on a Spec which another run has replaced since.
 func (pl *stagePlanner) checkChoices(w fleet.State) error {
 	if pl.req.Defaulting != nil && pl.req.Number == 1 && pl.req.Defaulting.After != w.LastSpec {
 		return errdefs.Errorf(errdefs.ErrBusy, "nothing was changed: another apply has just changed the Spec; run the same command again")

@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// restoreService starts again what the steps of p have stopped, where there is a way back. The planner decides that on a new
-// observation. These steps do not count in the summary, and Ctrl-C does not stop them. before is the state of p.
+// restoreService restarts what the steps of p have stopped, where that can be rolled back. The planner decides that on a new
+// observation. These steps do not count in the summary, and Ctrl-C does not stop them. before is the state on which p was planned.
 func (sr *stageRun) restoreService(before fleet.State, p *homelabv1.Plan) {
 	if sr.req.Is(assess.OpDestroy) {
 		return
@@ -46,7 +46,7 @@ func (sr *stageRun) restoreService(before fleet.State, p *homelabv1.Plan) {
 	}
 }
 
-// planReturn plans the return of guests. It waits for what is unknown, unless the run has already waited in vain.
+// planReturn plans the return of guests. It waits for unknown facts, unless such a wait has already timed out in this run.
 func (sr *stageRun) planReturn(before fleet.State, outages []outage) (w fleet.State, p *homelabv1.Plan) {
 	limit := sr.timing.Answer
 	if sr.run.poller.gaveUp.Load() {

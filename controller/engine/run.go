@@ -194,8 +194,8 @@ func (r *run) sendUnplanned(w fleet.State, p *homelabv1.Plan, s *homelabv1.Step)
 	return d.Results.Record(r.life, s, result.GetLearned())
 }
 
-// placeVerifyFailure makes the error of a verify step begin with the place of its commands. The refusal of an older agent begins
-// with the command, so it moves to the second line.
+// locateVerifyFailure prefixes the error of a verify step with the location of its commands. The refusal of an older agent
+// begins with the command, so that text moves to the second line.
 func placeVerifyFailure(s *homelabv1.Step, err error) error {
 	key := verifytext.Key(s)
 	switch {

@@ -16,7 +16,7 @@ type stepOutcome struct {
 	err error
 	// hostDown is why no other step should start on the same host; empty if the host answers.
 	hostDown string
-	// stops is why the step did not start, and no other may; empty if it did.
+	// stopReason is why neither this step nor any other may start; empty if the step has started.
 	stops string
 }
 
@@ -180,7 +180,7 @@ func (q *scheduler) finishStep(r endedStep) {
 	}
 }
 
-// releaseDependent notes that one of the steps that s waits for is out of its way.
+// releaseDependent records that one of the steps that s waits for no longer blocks s.
 func (q *scheduler) releaseDependent(s *homelabv1.Step) {
 	if !q.isPending(s) {
 		return

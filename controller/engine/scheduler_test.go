@@ -18,8 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 )
 
-// diary is a worker that writes down what it does when. Each step takes one
-// second unless told otherwise.
+// stepRecorder is a fake worker that records when each step runs. A step takes one second by default.
 type diary struct {
 	mu      sync.Mutex
 	start   time.Time
@@ -46,7 +45,7 @@ func (d *diary) do(s *homelabv1.Step) stepOutcome {
 		took = time.Second
 	}
 	d.mu.Unlock()
-	time.Sleep(took) // of the bubble's clock
+	time.Sleep(took) // on the fake clock of synctest
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.working[s.GetGuest()]--
@@ -75,7 +74,7 @@ func step(id string, after ...string) *homelabv1.Step {
 	return s
 }
 
-// threeServers is a fresh cluster.
+// threeServers returns the steps for a new cluster.
 func threeServers() []*homelabv1.Step {
 	var steps []*homelabv1.Step
 	for i := 1; i <= 3; i++ {

@@ -22,8 +22,8 @@ func RecordSnapshotFailure(ctx context.Context, f *fleet.Fleet, id store.SpecID,
 	}
 }
 
-// takeFirstSnapshot takes a snapshot of a cluster that has none, at the end of a run that has changed something. A run of
-// its own would be in the way of the next command.
+// takeFirstSnapshot takes a snapshot of a cluster that has none, at the end of a run that has changed something. A separate
+// run would block the next command.
 func (sr *stageRun) takeFirstSnapshot(w fleet.State) {
 	last, err := sr.fleet.Store.Snapshots.Get(sr.life, sr.specID)
 	if err == nil && last.Of(w.Cluster).At.IsZero() && !SnapshotsSince(sr.req.Spec, w, last).IsZero() {

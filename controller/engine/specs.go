@@ -14,7 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// specRecords stores what a run changes about its Spec: the text, the choices, and the life of its cluster.
+// specRecords stores what a run changes about its Spec: the text, the automatically assigned values, and the cluster's lifecycle.
 type specRecords struct {
 	fleet    *fleet.Fleet
 	life     context.Context
@@ -24,7 +24,7 @@ type specRecords struct {
 	progress *progress
 
 	givesUp       sync.Mutex // held by markRestoreStarted
-	versionBefore string     // the choice of k3s's version that this run has replaced, or empty
+	versionBefore string     // the assigned k3s version that this run has replaced, or empty
 }
 
 // storeSpec stores the Spec of an apply, unless the plan refuses the Spec. Then it adds a note to the plan.

@@ -28,14 +28,14 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// stageRun takes one stage from its plan to its summary. It decides the order in which its parts work.
+// stageRun takes one stage from its plan to its summary. It decides the order in which its components work.
 type stageRun struct {
 	fleet   *fleet.Fleet
 	planner *request.Planner
 	timing  *Timing
 	metrics *gauges.Metrics
 
-	req         *request.Stage // shared with the parts; it does not change while steps run
+	req         *request.Stage // shared with the components; it does not change while steps run
 	life        context.Context
 	lock        *store.Lock
 	goal        GoalTracker
@@ -187,7 +187,7 @@ func (sr *stageRun) result(w fleet.State, p *homelabv1.Plan, complete bool) Resu
 	}
 }
 
-// runSteps runs the steps of p. If not all succeed, it takes back what the others had only prepared.
+// runSteps runs the steps of p. If not all succeed, it rolls back the steps that were only preparations.
 func (sr *stageRun) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Plan) {
 	guests := make(map[string]bool)
 	for _, s := range p.GetSteps() {

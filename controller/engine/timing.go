@@ -20,7 +20,7 @@ type Timing struct {
 	ReleaseHost time.Duration
 	// GuestBusy is how long a run waits for a Proxmox lock or task on a guest. After that, it skips the guest.
 	GuestBusy time.Duration
-	// Answer is how long a run asks again while a host, a guest or the cluster does not answer.
+	// ResponseTimeout is how long a run retries while a host, a guest or the cluster is unreachable.
 	Answer time.Duration
 	// RunLock is how long a run waits for the run lock of a dead controller or of a periodic snapshot.
 	RunLock time.Duration
@@ -32,9 +32,9 @@ type Timing struct {
 	EvidenceSlack time.Duration
 	// HostReboot is how long a host may take to come back from a reboot.
 	HostReboot time.Duration
-	// PodLeast is how long a workload may fail at least. Right after an uncordon, its pods still say that no Node takes them.
+	// PodMinWait is the shortest wait for a failing workload. Right after an uncordon, its pods still report that they are unschedulable.
 	PodLeast time.Duration
-	// PodExtra is how much longer a wait for pods may last while something is under way.
+	// PodExtraWait is how much longer a wait for pods may last while something is in progress.
 	PodExtra time.Duration
 	// HealRetry is the pause after a healing run that failed.
 	HealRetry time.Duration

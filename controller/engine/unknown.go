@@ -18,7 +18,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// Unknown is neither yes nor no. A run asks again for Timing.Answer: before it plans, before and after each attempt at a step, and for its summary.
+// Unknown is neither yes nor no. A run retries for Timing.ResponseTimeout: before it plans, before and after each attempt at a
+// step, and for its summary.
 
 // stoppedError says why a run has stopped while a step waited for an answer. The step has not failed.
 type stoppedError string
@@ -32,11 +33,11 @@ type poller struct {
 	stopped     <-chan struct{}
 	pauseReason func() string
 	progress    *progress
-	// gaveUp is true once something has stayed unreachable for the whole of Timing.Answer.
+	// timedOut is true once something has stayed unreachable for the whole of Timing.ResponseTimeout.
 	gaveUp atomic.Bool
 }
 
-// awaitAnswer repeats ask while its result is unknown, for Timing.Answer.
+// awaitAnswer repeats ask while its result is unknown, for Timing.ResponseTimeout.
 func (p *poller) awaitAnswer(s *homelabv1.Step, ask func() error) (err error) {
 	reported := ""
 	answered, stopped := p.waitUntil(p.timing.Answer, func() bool {

@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// chooseVersion makes the version of an upgrade the choice of a Spec that leaves it open. It does so before the first
+// assignVersion assigns the version of an upgrade to a Spec that leaves the version open. It does so before the first
 // step, so that any apply finishes an interrupted upgrade. An upgrade that is refused or skipped changes nothing.
 func (sr *specRecords) chooseVersion(ctx context.Context, w fleet.State, p *homelabv1.Plan) error {
 	if !sr.req.Options.Op.Is(assess.OpUpgrade) || sr.req.Spec.K3s == nil {
@@ -31,8 +31,8 @@ func (sr *specRecords) chooseVersion(ctx context.Context, w fleet.State, p *home
 	return sr.storeVersion(ctx, version)
 }
 
-// unchooseVersion takes the earlier choice back after an upgrade that has not remained on any node. Otherwise no node could be
-// recreated until a person notices.
+// rollBackVersion restores the previously assigned version after an upgrade that has not remained on any node. Otherwise no
+// node could be recreated until a user notices.
 func (sr *specRecords) unchooseVersion(w fleet.State) {
 	if sr.versionBefore == "" || len(fleet.StepsInFlight(w.Hosts)) > 0 {
 		return
@@ -51,7 +51,7 @@ func (sr *specRecords) anyNodeHasVersion(w fleet.State) (has, known bool) {
 	return slices.ContainsFunc(all, func(v k3s.Version) bool { return v.String() == sr.req.Spec.K3s.Version }), len(unseen) == 0
 }
 
-// storeVersion replaces the version in the choices of the stored Spec.
+// storeVersion replaces the automatically assigned version of the stored Spec.
 func (sr *specRecords) storeVersion(ctx context.Context, version string) error {
 	var invalid error
 	err := sr.changeSpec(ctx, func(record *store.Spec) bool {

@@ -9,7 +9,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// newStageRun returns a stage with the parts that work before it has a plan.
+// newStageRun returns a stage with the components that work before it has a plan.
 func (e *Engine) newStageRun(s Session, req *request.Stage) *stageRun {
 	f := e.fleet
 	pauseReason := func() string { return s.pauseReason(f) }
@@ -24,7 +24,7 @@ func (e *Engine) newStageRun(s Session, req *request.Stage) *stageRun {
 	}
 }
 
-// openRecords adds the parts that write records. They need the number of the run and the id of its Spec.
+// openRecords adds the components that write records. They need the number of the run and the id of its Spec.
 func (sr *stageRun) openRecords() {
 	f := sr.fleet
 	sr.specs = &specRecords{fleet: f, life: sr.life, lock: sr.lock, req: sr.req, specID: sr.specID, progress: sr.progress}
@@ -35,7 +35,7 @@ func (sr *stageRun) openRecords() {
 	}
 }
 
-// setUpSteps adds the parts that carry out p. When ctx ends, they start no new step.
+// setUpSteps adds the components that execute p. When ctx ends, they start no new step.
 func (sr *stageRun) setUpSteps(ctx context.Context, w fleet.State, p *homelabv1.Plan, fence *homelabv1.Fence) {
 	f := sr.fleet
 	timing := sr.timing

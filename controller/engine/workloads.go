@@ -23,7 +23,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// workloadGuard protects the workloads whose pods a run ends. It checks their budgets before a drain, and waits for them afterwards.
+// workloadGuard protects the workloads whose pods a run terminates. It checks their PodDisruptionBudgets before a drain, and
+// waits for the workloads afterwards.
 type workloadGuard struct {
 	cluster           workloadTracker
 	changeMaintenance func(records.Machine, func(*records.Maintenance)) error
@@ -37,8 +38,8 @@ type workloadGuard struct {
 	earlierWorkloadsErr  error
 }
 
-// workloadTracker reads and records the workloads of a cluster; see dispatch.Workloads. Record and Check return a
-// unknown error while no server answers, and ErrUnsupported if the agents are too old.
+// workloadTracker reads and records the workloads of a cluster; see dispatch.Workloads. RecordReadiness and ReadStates return
+// an unknown error while no server answers, and ErrUnsupported if the agents are too old.
 type workloadTracker interface {
 	NodeOf(guest string) string
 	Timeout(*homelabv1.Step) time.Duration
@@ -52,7 +53,7 @@ type workloadTracker interface {
 // sendFunc sends one step until it has a final result.
 type sendFunc func() (*agentv1.StepResult, stepOutcome)
 
-// carryOut does a step, with all that it asks for the sake of workloads.
+// executeStep executes a step, with the checks and waits that protect workloads.
 func (g *workloadGuard) carryOut(s *homelabv1.Step, send sendFunc) (*agentv1.StepResult, stepOutcome) {
 	if err := g.waitForEarlierWorkloads(s); err != nil {
 		return nil, stepOutcome{err: err}
@@ -70,8 +71,8 @@ func (g *workloadGuard) carryOut(s *homelabv1.Step, send sendFunc) (*agentv1.Ste
 	return send()
 }
 
-// waitForEarlierWorkloads waits, before the first gated step of a run, for the workloads that earlier runs have left. Those of the step's own
-// guest do not count, because the update of that guest may fix them.
+// waitForEarlierWorkloads waits for the workloads that earlier runs have moved, before the first step of a run that has health
+// checks. The workloads of the step's own guest do not count, because the update of that guest may fix them.
 func (g *workloadGuard) waitForEarlierWorkloads(s *homelabv1.Step) error {
 	if !s.GetGated() {
 		return nil
@@ -86,7 +87,7 @@ func (g *workloadGuard) waitForEarlierWorkloads(s *homelabv1.Step) error {
 	return g.earlierWorkloadsErr
 }
 
-// endPods records the workloads of a Node, and then sends the drain or the stop that ends their pods.
+// terminatePods records the workloads of a Node, and then sends the drain or the stop that terminates their pods.
 func (g *workloadGuard) endPods(s *homelabv1.Step, send sendFunc) (*agentv1.StepResult, stepOutcome) {
 	var impact *homelabv1.Impact
 	err := g.poller.awaitAnswer(s, func() (err error) {
@@ -151,8 +152,8 @@ func (g *workloadGuard) finishDrains(ctx context.Context, w fleet.State) {
 	}
 }
 
-// noteFailing makes problems of the workloads that a drain has waited for in vain. If that fails, the checks in the background do
-// it later.
+// recordFailingWorkloads records a problem for each workload for which a drain's wait has timed out. If that fails, the
+// background checks do it later.
 func (g *workloadGuard) noteFailing(s *homelabv1.Step, waited time.Duration) {
 	ws := g.cluster
 	all, _ := ws.Moved(g.life)
@@ -161,8 +162,8 @@ func (g *workloadGuard) noteFailing(s *homelabv1.Step, waited time.Duration) {
 	_ = ws.Conclude(g.life, own, workload.Awaited(states), records.After(ws.Timeout(s)-waited, g.timing.PodExtra))
 }
 
-// awaitWorkloads waits until the workloads that pick chooses are as Ready as before, and says how that has ended. It chooses again
-// at each check, because a person may accept one as it is meanwhile.
+// awaitWorkloads waits until the workloads that pick selects are as Ready as before, and describes the result. It calls pick
+// at each check, because a user may accept the state of a workload meanwhile.
 func (g *workloadGuard) awaitWorkloads(s *homelabv1.Step, pick func(records.Workloads) records.Workloads) (string, error) {
 	ws := g.cluster
 	began := time.Now()

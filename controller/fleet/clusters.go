@@ -20,7 +20,7 @@ type Cluster struct {
 	ID store.SpecID
 	// Spec has only its name and the names of its guests if a release set it aside.
 	Spec *spec.Spec
-	// Recovered is as in Stored.
+	// Recovered is as in Stored.IsRecovered.
 	Recovered bool
 	// Record is nil if the Spec has no cluster now.
 	Record *homelabv1.ClusterRecord
@@ -43,7 +43,7 @@ func (c Cluster) Had(snap *homelabv1.Snapshot) bool {
 // Clusters has an entry for each stored Spec.
 type Clusters []Cluster
 
-// Clusters reads them from the store. The default Spec comes first.
+// Clusters reads the cluster of each Spec from the store. The default Spec comes first.
 func (f *Fleet) Clusters(ctx context.Context) (Clusters, error) {
 	set, err := f.Specs(ctx)
 	if err != nil {
@@ -72,7 +72,7 @@ func (f *Fleet) Clusters(ctx context.Context) (Clusters, error) {
 	return all, nil
 }
 
-// Identify completes the cluster of the copies of snapshots that older programs took or keep.
+// IdentifySnapshots fills in the cluster of the snapshot copies that older releases have taken or store.
 func (all Clusters) Identify(copies []*homelabv1.Snapshot) {
 	for _, snap := range copies {
 		for _, other := range copies {
@@ -88,8 +88,8 @@ func (all Clusters) Identify(copies []*homelabv1.Snapshot) {
 	}
 }
 
-// Only returns the snapshots of the clusters that one Spec has or had. It keeps those whose cluster is unknown, unless
-// another Spec had them.
+// SnapshotsOfSpec returns the snapshots of the clusters that one Spec has or had. It includes snapshots whose cluster is
+// unknown, unless they were taken for another Spec.
 func (all Clusters) Only(name string, copies []*homelabv1.Snapshot) []*homelabv1.Snapshot {
 	owners := all.SpecNames()
 	ownerOf := func(snap *homelabv1.Snapshot) string {

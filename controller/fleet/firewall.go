@@ -26,7 +26,7 @@ func webAddress(s HostState, now time.Time) string {
 	return netip.AddrPortFrom(at.Addr(), webPort).String()
 }
 
-// ProbeSilentHosts notes which hosts accept a connection at their webAddress. It sends no request there.
+// ProbeSilentHosts records which hosts accept a connection at their webAddress. It sends no request there.
 func (o *Observer) ProbeSilentHosts(ctx context.Context) {
 	var probes sync.WaitGroup
 	for name, before := range o.All() {

@@ -14,7 +14,7 @@ const (
 	sampleEvery = time.Hour
 	sampleAge   = 4 * day // older samples are dropped
 	day         = 24 * time.Hour
-	// leastSamples is the number from which one jump cannot decide the median.
+	// minSamples is the smallest number of samples in which one jump cannot decide the median.
 	leastSamples = 5
 )
 
@@ -39,7 +39,7 @@ func (g *Growth) Restore(samples map[string]store.StorageUse) {
 	}
 }
 
-// Of returns the growth of a host's storages in bytes a day. It leaves out storages that do not grow.
+// Of returns the growth of a host's storages in bytes a day. It omits storages that do not grow.
 func (g *Growth) Of(host string) map[string]int64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()

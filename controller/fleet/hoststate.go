@@ -40,7 +40,7 @@ type HostState struct {
 	Removed     bool      // set only by Cached: the agent's certificate is revoked
 	WebAnswers  bool      // the host is unreachable, but Proxmox's web interface answers
 	otherRoot   bool      // the agent answers, but does not trust the same root
-	expiredAt   time.Time // the agent answers with a certificate that has ended then; else zero
+	expiredAt   time.Time // when the certificate with which the agent answers has expired; else zero
 }
 
 // Observed returns the state as the planner takes it.

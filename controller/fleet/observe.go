@@ -37,7 +37,7 @@ type Target struct {
 	disabled bool
 	// usedElsewhere is true if another Spec enables the host, so that disabled holds only for this request.
 	usedElsewhere bool
-	// inside asks the agent to probe the guests in looks. If looks is empty, the host has no guests any more,
+	// probeGuests asks the agent to probe the guests in probes. If probes is empty, the host has no guests any more,
 	// and the earlier results are dropped.
 	inside bool
 	probes []*agentv1.LookRequest
@@ -226,7 +226,7 @@ func (o *Observer) addressOf(t Target, peer gossip.Peer) string {
 	return ""
 }
 
-// observeHost observes one host. If the gossip has lost the host, ask first tries a plain TCP connection, so that a host
+// observeHost observes one host. If the gossip has lost the host, it first tries a plain TCP connection, so that a host
 // that is off costs only connectTimeout.
 func (o *Observer) observeHost(ctx context.Context, t Target, peer gossip.Peer, gossiped bool) answer {
 	a := answer{at: o.now(), address: o.addressOf(t, peer), peer: peer, probesRequested: t.inside, ofOthers: t.ofOthers}
@@ -324,7 +324,7 @@ const (
 	// observeTimeout bounds an observation that does not probe guests.
 	observeTimeout = 4 * time.Second
 	// guestProbeTimeout bounds an observation that probes guests. An agent waits up to 20 s for a guest that is known
-	// to be slow, and 5 s for a mute guest. If the host dies meanwhile, the connection reports that.
+	// to be slow, and 5 s for an unresponsive guest. If the host dies meanwhile, the connection reports that.
 	guestProbeTimeout = 22 * time.Second
 	// connectTimeout bounds the plain TCP connection to a host that the gossip lost, or that failed a call.
 	connectTimeout = 600 * time.Millisecond
@@ -374,7 +374,7 @@ func (o *Observer) Restore(name string, h store.Host) {
 	o.hosts[name] = s
 }
 
-// MarkLost notes that the gossip lost an agent. The host counts as unreachable until it answers a connection.
+// MarkLost records that the gossip lost an agent. The host counts as unreachable until it answers a connection.
 func (o *Observer) MarkLost(name string, p gossip.Peer) {
 	o.updateHost(name, func(s HostState) HostState {
 		if s.LastSeen.IsZero() {

@@ -45,7 +45,7 @@ func (f *Fleet) Credentials(ctx context.Context, sp *spec.Spec, sv Server, kind 
 	return k3s.NewSecret(string(resp.GetSecret())), err
 }
 
-// Tokens are what a server wants from joining servers and agents. Agent is zero from an older hl-agent.
+// Tokens are the tokens that a server requires from joining servers and workers. Agent is zero from an older hl-agent.
 type Tokens k3s.Tokens
 
 // TokensOf returns the tokens in an agent's answer.

@@ -30,8 +30,8 @@ func (s Signer) Holder(g records.Guest) *homelabv1.Identity {
 	return s.Identity(records.Guest{Name: assess.HolderName(g.Name), VMID: g.Holder.VMID, UUID: g.Holder.UUID, Generation: g.Holder.Generation})
 }
 
-// Renamed returns the identities of a placeholder VM or a rollback-disk VM before and after its guest gets a new name. Both are nil if
-// the VM does not retain disks of the guest that was called was.
+// RenameIdentities returns the identities of a placeholder VM or a rollback-disk VM before and after its guest is renamed. Both
+// are nil unless the VM retains disks of the guest oldName.
 func (s Signer) Renamed(vm *homelabv1.VirtualMachine, was, name string) (before, after *homelabv1.Identity) {
 	m, err := mark.Parse(vm.GetMark())
 	rec := records.Guest{Name: m.Guest, VMID: vm.GetVmid(), UUID: vm.GetUuid(), Generation: m.Generation}

@@ -13,8 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// A run waits for what answered when its command began, and is unreachable now. It does not wait for a host or a guest that was
-// unreachable already. The confirmed plan does without that one, or repairs it.
+// A run waits for a host or a guest that was reachable when its command began, and is unreachable now. It does not wait for a
+// machine that was unreachable already, because the confirmed plan does without that machine, or repairs it.
 
 // Patience says what a command waits for. The zero value waits for nothing.
 type Patience struct {
@@ -25,7 +25,7 @@ type Patience struct {
 	Report func(why string)
 }
 
-// SilenceSince names a host or a running guest that answered in before, and does not answer now. Otherwise it returns "".
+// WhyUnreachableSince names a host or a running guest that was reachable in before, and is unreachable now. Otherwise it returns "".
 func (w State) SilenceSince(before map[string]HostState) string {
 	for _, name := range slices.Sorted(maps.Keys(w.Hosts)) {
 		host := w.Hosts[name]
@@ -47,7 +47,7 @@ func (w State) SilenceSince(before map[string]HostState) string {
 	return ""
 }
 
-// isStalled reports whether a VM has a process, and that process or the guest in it has not answered. vm and look may be nil.
+// isStalled reports whether a VM has a process, and that process or the guest in it has not answered. vm and probe may be nil.
 func isStalled(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) bool {
 	if vm.GetPower() == homelabv1.Power_POWER_UNSPECIFIED {
 		return fact.IsYes(vm.GetProcess())
@@ -56,12 +56,12 @@ func isStalled(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) bool {
 	return vm.GetPower() == homelabv1.Power_POWER_RUNNING && look != nil && unanswered
 }
 
-// HostSilence says that a host's agent does not answer.
+// WhyHostUnreachable returns the message for a host whose agent does not respond.
 func HostSilence(host string) string { return "the host agent of " + host + " does not respond" }
 
 func whyGuestUnreachable(guest string) string { return guest + " does not respond" }
 
-// InspectPatiently is Inspect, repeated while a machine that answered before owes its answer.
+// InspectWithRetries repeats Inspect while a machine that was reachable before is missing from the result.
 func (f *Fleet) InspectPatiently(ctx context.Context, m Machines, p Patience) (found assess.Inspection, err error) {
 	reported := ""
 	wait.Until(ctx, p.Poll, p.Limit, func() bool {

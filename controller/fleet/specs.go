@@ -90,7 +90,7 @@ func (s Stored) OfOthers(sp *spec.Spec) map[string]bool {
 // deletesUnnamed reports whether the request deletes guests or disks that neither it nor the Spec names.
 func (o PlanOptions) deletesUnnamed() bool { return o.Prune || o.Op.Is(assess.OpDestroy) }
 
-// GuestsKeptIn returns the guests whose disks were last seen in a VM. host may be empty for any host.
+// GuestsRetainedIn returns the guests whose retained disks were last seen in a VM. host may be empty for any host.
 func (f *Fleet) GuestsKeptIn(host string, vmid int32) (guests []string) {
 	for name, h := range f.Observer.All() {
 		for _, vm := range h.Observation.GetVms() {

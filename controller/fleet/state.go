@@ -33,7 +33,7 @@ type Stored struct {
 	archives  map[string]records.ArchiveList
 	Paused    string                        // why all changes are paused; empty when they are not
 	Drained   map[string]records.Drain      // by host
-	Removed   map[string]bool               // the hosts that a person removed for good
+	Removed   map[string]bool               // the hosts that a user has removed permanently
 	replaced  map[string]records.ReplacedVM // by uuid
 	histories map[string]assess.History     // by guest
 	Request   PlanOptions
@@ -44,7 +44,7 @@ type Stored struct {
 // SpecID returns the id under which the Spec's own records are stored.
 func (s Stored) SpecID() store.SpecID { return s.ownSpec().ID }
 
-// Recovered reports whether the Spec came from a backup, and was not applied since. Its keep may be lower than the user's.
+// IsRecovered reports whether the Spec came from a backup, and was not applied since. Its retention may be lower than in the user's file.
 func (s Stored) Recovered() bool { return s.ownSpec().Recovered }
 
 func (s Stored) ownSpec() *specs.Spec { return cmp.Or(s.Specs.Own, &specs.Spec{}) }
@@ -119,7 +119,7 @@ func (f *Fleet) Verifier(s Stored) func(*homelabv1.VirtualMachine, string) inven
 	return assess.VerifyWith(f.Signer.Key, f.Name, s.replaced)
 }
 
-// Observe reads the records, and then calls Survey.
+// Observe reads the records, and then calls ObserveWithRecords.
 func (f *Fleet) Observe(ctx context.Context, sp *spec.Spec, ask PlanOptions, keep bool) (State, error) {
 	mem, err := f.Stored(ctx, sp)
 	if err != nil {
@@ -129,9 +129,9 @@ func (f *Fleet) Observe(ctx context.Context, sp *spec.Spec, ask PlanOptions, kee
 	return f.Survey(ctx, sp, mem, nil, keep), nil
 }
 
-// Survey observes all hosts of the Spec, and probes the guests that have records. It also recovers lost records
+// ObserveWithRecords observes all hosts of the Spec, and probes the guests that have records. It also recovers lost records
 // from the marks on the VMs, and probes those guests. Recovered records are returned, but not stored. With
-// keep, Survey stores the guests' histories.
+// persist, it stores the guests' histories.
 func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []Target, keep bool) State {
 	w := State{Stored: mem}
 	w.Images = maps.Clone(mem.Images)
@@ -181,8 +181,8 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 	return w
 }
 
-// Look returns the state of all hosts for a stored Spec, which is nil before the first apply. With fresh, it observes
-// the hosts now. With looks, it also probes the guests from inside, and stores their histories.
+// ReadState returns the state of all hosts for a stored Spec, which is nil before the first apply. With fresh, it observes
+// the hosts now. With probes, it also probes the guests from inside, and stores their histories.
 func (f *Fleet) Look(ctx context.Context, sp *spec.Spec, fresh, looks bool) (State, error) {
 	mem, err := f.Stored(ctx, sp)
 	if err != nil {

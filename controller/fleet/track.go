@@ -62,7 +62,7 @@ func (f *Fleet) AnyUnhealthy() bool {
 	return slices.ContainsFunc(all, func(one *specs.Spec) bool { return f.Tracker.unhealthy[one.ID] })
 }
 
-// MarkResumed notes that a guest's repair is no longer suspended, so that its event log reports the next suspension.
+// MarkResumed records that a guest's repair is no longer suspended, so that its event log reports the next suspension.
 func (t *Tracker) MarkResumed(guest string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -129,9 +129,9 @@ func sameSignals(a, b assess.History) bool {
 	})
 }
 
-// TrackGuests adds the observations in w to the guests' histories. With keep, it stores the histories, and updates
+// TrackGuests adds the observations in w to the guests' histories. With persist, it stores the histories, and updates
 // the guests' records and event logs, and the records of unmanaged nodes and of volumes.
-// Without keep, it changes only w, which suits a Spec that is not applied.
+// Without persist, it changes only w, which suits a Spec that is not applied.
 func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep bool) {
 	track := func(have map[string]assess.History) map[string]assess.History {
 		w.histories = have

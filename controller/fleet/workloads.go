@@ -16,8 +16,8 @@ import (
 // workloadsTimeout bounds the reading of all pods through one server.
 const workloadsTimeout = 45 * time.Second
 
-// ReadWorkloads asks the first of the servers that answers what outages would cost, and how far moved workloads are. It returns
-// ErrUnsupported if all their agents are too old for that, and otherwise ErrUnavailable.
+// ReadWorkloads asks the first reachable server what outages would cost, and how far moved workloads have recovered. If no server
+// answers, it returns ErrUnsupported if all their agents are too old, and otherwise ErrUnavailable.
 func (f *Fleet) ReadWorkloads(ctx context.Context, sp *spec.Spec, servers []Server, outages []*homelabv1.Outage, moved []*homelabv1.Workload) (*agentv1.ReadWorkloadsResponse, error) {
 	last := errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy")
 	tooOld := 0

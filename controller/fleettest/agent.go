@@ -80,7 +80,7 @@ func (a *Agent) Start(service agentv1.AgentServiceServer, methods ...string) {
 	a.f.SetPeer(a.Name, gossip.Peer{Name: a.Name, Role: pki.RoleAgent, Address: a.address, Alive: true, Since: time.Now(), Started: time.Now()})
 }
 
-// Stop ends the agent. Its host refuses connections then.
+// Stop stops the agent, so that its host refuses connections.
 func (a *Agent) Stop() {
 	a.mu.Lock()
 	stop := a.stop
@@ -92,26 +92,26 @@ func (a *Agent) Stop() {
 	a.f.SetPeer(a.Name, p)
 	if stop != nil {
 		stop()
-		a.writes.Lock()   // waits for it
+		a.writes.Lock()   // waits for a SetTrust in progress
 		a.writes.Unlock() //nolint:staticcheck // nothing is to be done meanwhile
 	}
 }
 
-// Address is where it listens.
+// Address returns the address at which the agent listens.
 func (a *Agent) Address() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.address
 }
 
-// Creds are its credentials since the last Start.
+// Creds returns the agent's credentials since the last Start.
 func (a *Agent) Creds() *rpc.Credentials {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.creds
 }
 
-// Keyrings are the gossip keys that it got, as they changed.
+// Keyrings returns each set of gossip keys that the agent has received, in order.
 func (a *Agent) Keyrings() [][][]byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()

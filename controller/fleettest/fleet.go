@@ -30,7 +30,7 @@ type Fleet struct {
 	T   *testing.T
 	Dir string
 	CA  *pki.CA
-	// Sent receives the name of each agent that has got the trust in force.
+	// Sent receives the name of each agent that has received the current trust.
 	Sent chan string
 
 	mu      sync.Mutex
@@ -56,7 +56,7 @@ func New(t *testing.T) *Fleet {
 	return f
 }
 
-// Path is the path of a file of the fleet.
+// Path returns the path of a file of the fleet.
 func (f *Fleet) Path(name string) string { return filepath.Join(f.Dir, name) }
 
 // Write writes a file of the fleet.
@@ -89,7 +89,7 @@ func (f *Fleet) Issue(ca *pki.CA, role, name string, now time.Time, life time.Du
 	}
 }
 
-// Serial is the serial number of a name's certificate.
+// Serial returns the serial number of a name's certificate.
 func (f *Fleet) Serial(name string) string {
 	f.T.Helper()
 	block, _ := pem.Decode(f.Read(name + ".pem"))
@@ -100,7 +100,7 @@ func (f *Fleet) Serial(name string) string {
 	return pki.Serial(cert)
 }
 
-// Creds are the credentials of a name, with its own bundle of roots (NAME.roots) if it has one.
+// Creds returns the credentials of a name, with its own bundle of roots (NAME.roots) if it has one.
 func (f *Fleet) Creds(name string) *rpc.Credentials {
 	f.T.Helper()
 	ca := f.Path(name + ".roots")
@@ -115,7 +115,7 @@ func (f *Fleet) Creds(name string) *rpc.Credentials {
 	return creds
 }
 
-// Key is the fleet's key.
+// Key returns the fleet's key.
 func (f *Fleet) Key() mark.Key {
 	f.T.Helper()
 	key, err := mark.ParseKey(f.Read("fleet.key"))
@@ -125,14 +125,14 @@ func (f *Fleet) Key() mark.Key {
 	return key
 }
 
-// Peers is what the gossip knows.
+// Peers returns the peers in the gossip.
 func (f *Fleet) Peers() []gossip.Peer {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Collect(maps.Values(f.peers))
 }
 
-// Peer is the peer that SetPeer has set for a key; that of an agent is its name.
+// Peer returns the peer that SetPeer has set for a key. The key of an agent is its name.
 func (f *Fleet) Peer(key string) gossip.Peer {
 	f.mu.Lock()
 	defer f.mu.Unlock()

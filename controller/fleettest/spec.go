@@ -13,7 +13,7 @@ import (
 // Subnet is the network of the guests of Spec.
 const Subnet = "10.0.0.0/24"
 
-// Spec is a Spec of n hosts with a guest each, the first three servers.
+// Spec returns a Spec of n hosts with one guest each. The first three guests are servers.
 func Spec(n int) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, `apiVersion: homelab/v1
@@ -51,7 +51,7 @@ hosts:
 	return b.Bytes()
 }
 
-// Noon is a time of day for tests that bring their own.
+// Noon is a fixed time for tests that have their own clock.
 var Noon = time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC)
 
 // Parse reads a Spec without faults.

@@ -7,14 +7,15 @@ import (
 )
 
 const (
-	// goalLife is how long after the start of its stage an interrupted goal still goes on by itself.
+	// resumeTimeout is how long after the start of its stage an interrupted goal still resumes automatically.
 	goalLife = 24 * time.Hour
-	// untouchedLife is that time for a restore that has not touched the cluster yet. People may have used the cluster since.
+	// untouchedResumeTimeout replaces resumeTimeout for a restore that has not touched the cluster yet, because people may have
+	// used the cluster since.
 	untouchedLife = 15 * time.Minute
 )
 
-// WhyExpired says why the approval of an interrupted goal no longer holds, or returns "". specDigest is that of the stored Spec.
-// untouched is true if the goal would end a cluster that still works.
+// WhyExpired says why the approval of an interrupted goal is no longer valid, or returns "". specDigest is that of the stored Spec.
+// untouched is true if the goal would discard a cluster that still works.
 func (g *Goal) WhyExpired(specDigest string, untouched bool, now time.Time) string {
 	age := now.Sub(g.Since)
 	switch {

@@ -2,7 +2,7 @@
 // changes, what its approval covers, what in a plan ends it, and when it expires. The package is pure.
 // Package reconcile stores and runs goals.
 //
-// A stage is one run of a goal. Messages, protos and stored records call it a part.
+// A stage is one run of a goal. Messages call it a phase. Protos and stored keys call it a part.
 package goal
 
 import (
@@ -39,7 +39,7 @@ type Goal struct {
 	Stages []Stage `json:"agenda,omitempty"`
 	// Confirmed is all that the goal may still destroy or interrupt.
 	Confirmed *Approval `json:"confirmed,omitempty"`
-	// Command is an update or a reboot as it was typed. It is nil for other goals, and in the records of releases.
+	// Command is an update or a reboot as it was typed. It is nil for other goals, and in the records of earlier releases.
 	Command *Command `json:"command,omitempty"`
 
 	State State `json:"state,omitempty"`

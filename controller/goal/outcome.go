@@ -24,7 +24,7 @@ func (g *Goal) Judge(o Outcome) Event {
 	skipped := o.Summary.GetSkipped() > 0 && o.Summary.GetRefused() == 0
 	if g.IsMaintenance() {
 		skipped = skipped && len(blockers) > 0
-	} else { // a host that is off only leaves its guests out
+	} else { // a host that is off only causes its guests to be skipped
 		blockers = slices.DeleteFunc(blockers, func(n *homelabv1.Note) bool { return n.GetKind() != homelabv1.NoteKind_NOTE_KIND_REFUSED })
 	}
 

@@ -40,7 +40,7 @@ func (g *Goal) Rest(purpose string) remediation.Way {
 
 func (g *Goal) restOfMaintenance(purpose string) remediation.Way {
 	switch c := g.Command; {
-	case c == nil: // a window, or the record of a release
+	case c == nil: // a window, or the record of an earlier release
 		return remediation.Command(g.What).To(purpose)
 	case c.Name != remediation.RebootHost:
 		return c.Name.To(purpose, c.Args...).ForSpec(cmp.Or(c.Spec, remediation.AllSpecs))
@@ -52,7 +52,7 @@ func (g *Goal) restOfMaintenance(purpose string) remediation.Way {
 	return remediation.RebootHost.To(purpose, hosts...)
 }
 
-// WayOut returns how to finish a goal that has stopped: the end of the drain that it has left, if any, and then Rest.
+// Fix returns how to finish a goal that has stopped: the end of the drain that it has left, if any, and then ContinueCommand.
 func (g *Goal) WayOut(drained map[string]records.Drain) remediation.Way {
 	rest := g.Rest("to finish the remaining work")
 	if !g.IsMaintenance() || rest.Command == remediation.Undrain {

@@ -7,11 +7,11 @@ type State string
 
 // The states.
 const (
-	// Running is also the stored state of a goal whose controller has died, until another looks at it.
+	// Running is also the stored state of a goal whose controller has died, until another controller checks the goal.
 	Running State = "running"
-	// Waiting goes on by itself when its obstacle is gone. It is the zero value, because releases stored no state.
+	// Waiting resumes automatically when its obstacle is gone. It is the zero value, because earlier releases stored no state.
 	Waiting State = ""
-	// Paused goes on when the fleet's pause ends.
+	// Paused resumes when the fleet's pause ends.
 	Paused State = "paused"
 	// Failed never runs again. It stays stored until a person does the rest, or dismisses it.
 	Failed    State = "failed"

@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// recordOutcome stores what has become of the request. first is its first stage, and runErr the error of its last run. If the controller
-// ends, or has lost the lock, the record stays for the next one.
+// recordOutcome stores the outcome of the request. first is its first stage, and runErr the error of its last run. If the
+// controller shuts down, or has lost the lock, the record stays for the next controller.
 func (t *goalTracker) recordOutcome(ctx context.Context, first request.Stage, runErr error) {
 	cause := context.Cause(ctx)
 	if errors.Is(cause, engine.ErrShutdown) || errors.Is(cause, store.ErrLockLost) || t.life.Err() != nil {

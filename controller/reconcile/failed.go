@@ -14,7 +14,7 @@ import (
 // mostFailedGoals is how many failed goals a Spec keeps.
 const mostFailedGoals = 4
 
-// keepFailure adds the goal to the failed ones of its Spec, in place of those whose work it includes.
+// storeFailedGoal adds the goal to the failed goals of its Spec, and replaces those whose work it includes.
 func (t *goalTracker) keepFailure(event goal.Event) error {
 	if cancelled, err := t.IsCancelled(); cancelled || err != nil {
 		return err

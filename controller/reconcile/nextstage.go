@@ -40,8 +40,8 @@ func (r *Reconciler) nextStage(res engine.Result) *request.Stage {
 	return next
 }
 
-// addsAnything reports whether the plan after a rename or a take-back has steps, or leaves other guests undone than
-// the first plan did. Otherwise no second run is needed.
+// addsAnything reports whether the plan after a rename or the reclaiming of a VM has steps, or leaves other guests undone
+// than the first plan did. Otherwise no second run is needed.
 func addsAnything(next, first *homelabv1.Plan) bool {
 	return len(next.GetSteps()) > 0 || !maps.Equal(goal.BlockedGuests(next), goal.BlockedGuests(first))
 }

@@ -7,8 +7,8 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-// StopForPause ends the goals that run or wait, and returns them. A run notices that before its next step, even if the pause is
-// over by then. An interrupted restore or rename that could go on is only held, because it may have left the cluster down.
+// StopForPause cancels the goals that run or wait, and returns them. A run notices that before its next step, even if the pause is
+// over by then. An interrupted restore or rename that could resume is only paused, because it may have left the cluster down.
 func (r *Reconciler) StopForPause(ctx context.Context) (ended []*controllerv1.GoalStatus, err error) {
 	set, err := r.fleet.Specs(ctx)
 	if err != nil {

@@ -18,8 +18,8 @@ import (
 // ByGoal is the requester, in the audit log, of a run that continues an interrupted goal.
 const ByGoal = "goal"
 
-// resumeGoal goes on with a Spec's interrupted goal in the background, as soon as that can make progress. Like any later stage, it
-// stops before it destroys or interrupts anything that was not confirmed.
+// resumeGoal resumes a Spec's interrupted goal in the background, as soon as the goal can make progress. Like any later stage,
+// it stops before it destroys or interrupts anything that was not confirmed.
 func (r *Reconciler) resumeGoal(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	g := w.Specs.Own.Goal
 	u := r.tasksOf(w.SpecID())
@@ -78,7 +78,7 @@ func (r *Reconciler) resumeGoal(ctx context.Context, sp *spec.Spec, w fleet.Stat
 	})
 }
 
-// postponeGoal notes why a Spec's interrupted goal does not go on yet.
+// postponeGoal records why a Spec's interrupted goal cannot resume yet.
 func (r *Reconciler) postponeGoal(ctx context.Context, one *specs.Spec, kind goal.EventKind, why string) {
 	r.tasksOf(one.ID).goalWaits.Store(&goalWait{one.Goal.ID, why})
 	if _, _, err := r.fleet.Store.Goals.Apply(ctx, one.ID, one.Goal.ID, goal.Event{Kind: kind}, r.fleet.Now()); err != nil {
@@ -86,8 +86,8 @@ func (r *Reconciler) postponeGoal(ctx context.Context, one *specs.Spec, kind goa
 	}
 }
 
-// readyToResume inspects the machines of an interrupted update or reboot, and reports whether it has. It does not while an
-// install still runs, or so often that a goal which waits would keep the machines busy.
+// readyToResume inspects the machines of an interrupted update or reboot, and reports whether it did. It skips the inspection
+// while an installation still runs, and limits its rate, so that a waiting goal does not keep the machines busy.
 func (r *Reconciler) readyToResume(ctx context.Context, req *request.Request, w fleet.State) bool {
 	u := &r.tasksOf(w.SpecID()).resuming
 	began := r.fleet.Now()
@@ -107,8 +107,8 @@ func (r *Reconciler) giveUpGoal(ctx context.Context, p request.Stage, why string
 	_ = r.runAudited(context.WithoutCancel(ctx), ByGoal, nil, p)
 }
 
-// onceOnly returns the options with which an interrupted goal goes on. The recreation of the only server is a goal, and must
-// not replace the VM that it has created.
+// resumeOptions returns the options with which an interrupted goal resumes. The recreation of the only server is a goal, and
+// must not replace the VM that it has created.
 func onceOnly(o fleet.PlanOptions, g *goal.Goal, w fleet.State) fleet.PlanOptions {
 	stillThere := func(s *homelabv1.Step) bool {
 		return s.GetAction() == homelabv1.Action_ACTION_DESTROY && s.GetGeneration() == w.Guests[s.GetGuest()].Generation

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// goalWait says why a goal does not go on yet.
+// goalWait says why a goal cannot resume yet.
 type goalWait struct{ id, why string }
 
 // GoalStatus returns the status of a Spec's interrupted goal, or nil.

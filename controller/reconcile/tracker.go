@@ -56,7 +56,7 @@ func (t *goalTracker) Begin(ctx context.Context, stage request.Stage, w fleet.St
 // IsStored reports whether the goal has got a record.
 func (t *goalTracker) IsStored() bool { return t.stored != nil }
 
-// IsCancelled reports whether a pause has removed that record, at whichever controller.
+// IsCancelled reports whether a pause, at any controller, has removed the goal's record.
 func (t *goalTracker) IsCancelled() (bool, error) {
 	if !t.IsStored() {
 		return false, nil

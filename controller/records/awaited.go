@@ -25,7 +25,7 @@ func (a Awaited) IsAmong(names []string) bool {
 	return slices.Contains(names, fmt.Sprint(a.VMID))
 }
 
-// Await notes what runs on a host that is about to go down. What is still missing from an earlier boot stays.
+// AwaitVMs records what runs on a host that is about to go down. VMs that are still missing from an earlier boot stay in the list.
 func (m *Maintenance) Await(running []Awaited) {
 	m.StopAwaiting(func(old Awaited) bool {
 		return slices.ContainsFunc(running, func(a Awaited) bool { return a.VMID == old.VMID })
@@ -33,7 +33,7 @@ func (m *Maintenance) Await(running []Awaited) {
 	m.Awaited = append(m.Awaited, running...)
 }
 
-// StopAwaiting forgets those that match.
+// StopAwaiting forgets the awaited VMs and containers that match.
 func (m *Maintenance) StopAwaiting(match func(Awaited) bool) {
 	m.Awaited = slices.DeleteFunc(slices.Clone(m.Awaited), match)
 	if len(m.Awaited) == 0 {

@@ -73,7 +73,7 @@ func (r *Run) prepare(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, er
 	return writes, nil
 }
 
-// recordIntent notes that a step is part of a recreation, or stops the guest. If the run is interrupted, the next run
+// recordIntent records that a step is part of a recreation, or stops the guest. If the run is interrupted, the next run
 // then finishes the recreation, or starts the guest instead of recreating it.
 func (r *Run) recordIntent(s *homelabv1.Step, rec Guest) []Write {
 	guest := s.GetGuest()
@@ -95,7 +95,7 @@ func (r *Run) recordIntent(s *homelabv1.Step, rec Guest) []Write {
 	return nil
 }
 
-// recordPendingSettings notes the MAC of a new interface, and both the old and the new settings. Until the result arrives, the VM may have
+// recordPendingSettings records the MAC of a new interface, and both the old and the new settings. Until the result arrives, the VM may have
 // either, and either must be removed when it leaves the Spec.
 func (r *Run) recordPendingSettings(s *homelabv1.Step, b StepInput) Change {
 	return func(rec *Guest) error {
@@ -127,7 +127,7 @@ func (r *Run) recordPendingSettings(s *homelabv1.Step, b StepInput) Change {
 	}
 }
 
-// addAppliedK3sKeys notes the settings that a join is about to write. If one of them fails the join and leaves the Spec, the
+// addAppliedK3sKeys records the settings that a join is about to write. If one of them fails the join and leaves the Spec, the
 // next join must not take it for the node's own.
 func (r *Guest) addAppliedK3sKeys(sp *spec.Spec, g *spec.Guest) {
 	applied := k3s.Comparable(k3s.OfRole(g.K3s.Role, sp.K3s.ConfigOf(g.K3s)))
@@ -175,7 +175,7 @@ func needsPlaceholder(s *homelabv1.Step, rec Guest) bool {
 	return s.GetHolderVmid() != 0 && s.GetHolderUuid() == "" && !recorded
 }
 
-// newRollbackDiskVM notes the VM that is to keep the present system disk, unless an earlier attempt has.
+// newRollbackDiskVM records the VM that will retain the present system disk, unless an earlier attempt has recorded one.
 func newRollbackDiskVM(s *homelabv1.Step, b StepInput) Write {
 	return Update(s.GetGuest(), func(rec *Guest) {
 		of := rec.SystemDiskOf(s.GetUuid(), s.GetGeneration())
@@ -191,7 +191,7 @@ func newRollbackDiskVM(s *homelabv1.Step, b StepInput) Write {
 	})
 }
 
-// ObservedRollbackDiskVM returns the rollback-disk VM that a step names. It refuses a VM that keeps no disk of the step's guest.
+// ObservedRollbackDiskVM returns the rollback-disk VM that a step names. It refuses a VM that retains no disk of the step's guest.
 func (r *Run) ObservedRollbackDiskVM(s *homelabv1.Step) (RollbackDiskVM, error) {
 	vm := r.HolderVM(s)
 	m, err := mark.Parse(vm.GetMark())
@@ -202,7 +202,7 @@ func (r *Run) ObservedRollbackDiskVM(s *homelabv1.Step) (RollbackDiskVM, error) 
 	return RollbackDiskVM{VMID: vm.GetVmid(), UUID: vm.GetUuid(), Name: m.Guest, Generation: m.Generation}, nil
 }
 
-// recordUndoStart notes the origin of the system disk that the guest gets back, and clears what the record says about the present one.
+// recordUndoStart records the origin of the system disk that the guest gets back, and clears what the record says about the present one.
 func (r *Run) recordUndoStart(s *homelabv1.Step) (Write, error) {
 	keeper, err := r.ObservedRollbackDiskVM(s)
 	kept, _ := mark.KeptOf(keeper.Name)

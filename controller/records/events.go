@@ -14,7 +14,7 @@ import (
 // keepAttempts is how many repair attempts a guest's record keeps.
 const keepAttempts = 20
 
-// Attempted notes a repair that reached the VM, whether or not it succeeded. It returns nil for any other step.
+// RecordRepairAttempt records a repair that reached the VM, whether or not it succeeded. It returns nil for any other step.
 func Attempted(s *homelabv1.Step, now time.Time) []Write {
 	if action.Of(s.GetAction()).Repair == "" {
 		return nil
@@ -25,7 +25,7 @@ func Attempted(s *homelabv1.Step, now time.Time) []Write {
 	})}
 }
 
-// Drained notes that a drain has cordoned the guest's Node. For managed, see Guest.CordonManaged.
+// MarkCordoned records that a drain has cordoned the guest's Node. For managed, see Guest.CordonManaged.
 func Drained(guest string, managed bool) Write {
 	return Update(guest, func(rec *Guest) {
 		rec.Cordoned = true
@@ -33,7 +33,7 @@ func Drained(guest string, managed bool) Write {
 	})
 }
 
-// Uncordoned notes that our cordon of the guest's Node has ended.
+// MarkUncordoned records that our cordon of the guest's Node has ended.
 func Uncordoned(guest string) Write {
 	return Update(guest, func(rec *Guest) {
 		rec.Cordoned = false
@@ -41,7 +41,7 @@ func Uncordoned(guest string) Write {
 	})
 }
 
-// Resumed notes that earlier failures of a guest no longer count.
+// ClearFailures records that earlier failures of a guest no longer count.
 func Resumed(guest string) Write {
 	return Write{Guest: guest, Change: func(rec *Guest) error {
 		if rec.UUID == "" {
@@ -53,7 +53,7 @@ func Resumed(guest string) Write {
 	}}
 }
 
-// Restored notes that a record comes from a backup. Its VM may have booted since.
+// MarkRestored marks a record as restored from a backup. Its VM may have booted since.
 func Restored(guest string) Write {
 	return Update(guest, func(rec *Guest) {
 		rec.Stale = true
@@ -61,15 +61,15 @@ func Restored(guest string) Write {
 	})
 }
 
-// MarkClusterAbandoned notes that a node's cluster was given up, and that it may still have that cluster's k3s.
+// MarkClusterDiscarded records that a node's cluster was discarded, and that the node may still have that cluster's k3s.
 func MarkClusterAbandoned(rec *Guest) error {
 	rec.Joined = false
 	rec.GivenUp = true
 	return nil
 }
 
-// Healthy notes that the guest was seen healthy, which ends its repairs and pending operations. It reports whether that
-// is new.
+// MarkHealthy records that the guest was seen healthy, which ends its repairs and pending operations. It reports whether
+// the record has changed.
 func (r *Guest) Healthy(now time.Time) bool {
 	if !r.ReadyAt.IsZero() && len(r.Attempts) == 0 && !r.Lifecycle().Stop.IsRecorded() && !r.Recreating && r.StartFailure == "" {
 		return false

@@ -8,8 +8,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// recordPendingCommands notes, before a step interrupts a guest, which commands the plan or a later part runs afterwards. If the run does not
-// get that far, the next one runs them.
+// recordPendingCommands records, before a step interrupts a guest, which commands the plan or a later phase runs afterwards.
+// If the run does not get that far, the next run executes them.
 func (r *Run) recordPendingCommands(s *homelabv1.Step, known Lookup) []Write {
 	guest := s.GetGuest()
 	a := s.GetAction()
@@ -53,8 +53,8 @@ func (r *Run) hasLaterStep(s *homelabv1.Step, a homelabv1.Action) bool {
 	return false
 }
 
-// Failed notes why a start or verify commands have failed. It keeps the first line, which has no command and no output of the guest. It returns nil for
-// any other step.
+// RecordStepFailure records why a start or verify commands have failed. It keeps the first line, which has no command and no
+// output of the guest. It returns nil for any other step.
 func Failed(s *homelabv1.Step, why string) []Write {
 	why = human.FirstLine(why)
 	switch s.GetAction() {
@@ -72,12 +72,12 @@ func Failed(s *homelabv1.Step, why string) []Write {
 	}
 }
 
-// AwaitsVerify reports whether the guest's own commands are due. Those of a standby are not.
+// AwaitsVerify reports whether the guest's own verify commands are pending. Those of a standby never are.
 func (r Guest) AwaitsVerify(g *spec.Guest) bool {
 	return r.Unverified && len(g.Verify) > 0 && !g.Standby()
 }
 
-// FailedVerify reports whether they are due because they have failed.
+// HasFailedVerify reports whether the guest's verify commands are pending because they have failed.
 func (r Guest) FailedVerify(g *spec.Guest) bool { return r.VerifyFailure != "" && r.AwaitsVerify(g) }
 
 // AwaitsClusterVerify reports whether the commands of k3s.verify are due for the guest.

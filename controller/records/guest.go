@@ -1,9 +1,9 @@
 // Package records defines the state of guests, images and drains that persists between runs. The store keeps
-// it as JSON, so field names and meanings must not change.
+// it as JSON, so JSON keys and their meanings must not change.
 //
-// It also has every rule that changes a guest's record, as pure functions that return Writes: Run.Begin before a step,
-// Run.Succeeded after it, and a few for other events. The controller stores those, and the planner's model applies the
-// same ones. The folder correct has the rules for what was seen.
+// It also has every rule that changes a guest's record, as pure functions that return Writes: Run.RecordStepStart before a
+// step, Run.RecordStepSuccess after it, and a few for other events. The controller stores those writes, and the planner's
+// model applies the same ones. Package correct has the rules for observations.
 package records
 
 import (
@@ -59,7 +59,7 @@ type Guest struct {
 	EtcdMembers []string `json:"etcdMembers,omitempty"`
 	// SQLite is true if the server kept the cluster's data in SQLite when it was last seen.
 	SQLite bool `json:"sqlite,omitempty"`
-	// GivenUp is true if the guest was a node when its cluster was given up, and may still have that cluster's k3s.
+	// ClusterDiscarded is true if the guest was a node when its cluster was discarded, and may still have that cluster's k3s.
 	GivenUp bool `json:"givenUp,omitempty"`
 	// OlderCopy is true from the adoption of a node's older copy until that is in the cluster, or its k3s is removed.
 	OlderCopy bool `json:"olderCopy,omitempty"`
@@ -103,7 +103,7 @@ type Guest struct {
 	// Holder is the placeholder VM that receives the data disks. It is recorded before the move, and cleared when the disks
 	// are seen back on the guest's VM.
 	Holder Holder `json:"holder,omitzero"`
-	// RollbackDiskVM is the VM that was last chosen to keep the system disk. It is recorded before the move.
+	// RollbackDiskVM is the VM that was last assigned to retain the system disk. It is recorded before the move.
 	RollbackDiskVM RollbackDiskVM `json:"keeper,omitzero"`
 	// KeptHostKeys are the public SSH host keys of the retained system disks, by the disk's generation.
 	KeptHostKeys map[int32][]string `json:"keptHostKeys,omitempty"`
@@ -123,9 +123,9 @@ type Guest struct {
 	Attempts []Attempt `json:"attempts,omitempty"`
 	// Resting is true if the guest was stopped by homelab or as a standby, and was not seen running since.
 	Resting bool `json:"resting,omitempty"`
-	// Restarting is true if the stop was part of a restart. It is valid only with Resting.
+	// Restarting is true if the stop was part of a restart. It is valid only with StoppedByHomelab.
 	Restarting bool `json:"restarting,omitempty"`
-	// Interim is true if the stop only prepared a host's reboot or a deletion. It is valid only with Resting.
+	// InterimStop is true if the stop only prepared a host's reboot or a deletion. It is valid only with StoppedByHomelab.
 	Interim bool `json:"interim,omitempty"`
 	// StartFailure is why the last start has failed, in one line.
 	StartFailure string `json:"startFailure,omitempty"`
@@ -279,7 +279,7 @@ type System struct {
 	Retained time.Time         `json:"retained,omitzero"`
 }
 
-// keepSystem notes what is needed to reach the present system disk again, which has that generation.
+// retainSystem records what is needed to reach the present system disk again, which has the given generation.
 func (r *Guest) keepSystem(generation int32, disk *homelabv1.KeptDisk, now time.Time) {
 	// Other steps read the cached record.
 	keys := map[int32][]string{}
@@ -308,7 +308,7 @@ func (r *Guest) knownMounts() map[string]string {
 	return nil
 }
 
-// forgetSystem undoes keepSystem, for a disk that is gone.
+// forgetSystem undoes retainSystem, for a disk that is gone.
 func (r *Guest) forgetSystem(generation int32) {
 	r.KeptHostKeys = maps.Clone(r.KeptHostKeys)
 	r.KeptSystems = maps.Clone(r.KeptSystems)
@@ -357,7 +357,7 @@ type Holder struct {
 	Generation int32 `json:"generation"`
 }
 
-// RollbackDiskVM is a VM that keeps an earlier system disk of a guest.
+// RollbackDiskVM is a VM that retains an earlier system disk of a guest.
 type RollbackDiskVM struct {
 	VMID int32 `json:"vmid"`
 	// UUID is its smbios1 uuid, lower case.

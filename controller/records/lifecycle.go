@@ -1,9 +1,9 @@
 package records
 
-// Lifecycle is what the flags of a record say about its guest. Its parts are independent: a deleted guest is usually still
+// Lifecycle is what the flags of a record say about its guest. Its fields are independent: a deleted guest is usually still
 // stopped by homelab, and is a node until its Node is removed.
 //
-// Recreating and GivenUp are not states. They mark unfinished work and leftover data, and can accompany any state.
+// Recreating and ClusterDiscarded are not states. They mark unfinished work and leftover data, and can accompany any state.
 type Lifecycle struct {
 	VM         VMState
 	Stop       StopState

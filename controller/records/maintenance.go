@@ -89,7 +89,7 @@ type Maintenance struct {
 // SystemGeneration returns the generation in which the guest's system disk was created. An undo brings an earlier one back.
 func (r Guest) SystemGeneration() int32 { return cmp.Or(r.Disk.Generation, r.Generation) }
 
-// Held returns what no other machine may get now.
+// BlockedVersions returns the package versions that no other machine may install now.
 func (m Maintenance) Held() PackageSet {
 	if m.Down || m.State == Rebooting {
 		return m.Suspect.And(m.Trial)
@@ -97,7 +97,7 @@ func (m Maintenance) Held() PackageSet {
 	return m.Suspect
 }
 
-// Open reports whether something has begun, and was not seen to end well.
+// IsUnfinished reports whether an update or a reboot has begun, and was not seen to succeed.
 func (m Maintenance) Open() bool { return m.State != "" && m.State != UpdateDone }
 
 // Overdue reports whether the machine should be back by now.
@@ -110,7 +110,7 @@ func (m *Maintenance) enterState(state MaintenanceState) {
 	m.Worked = false
 }
 
-// BeginInstall notes that an installation is about to be sent.
+// BeginInstall records that an installation is about to be sent.
 func (m *Maintenance) BeginInstall(run int64, system int32, pk *homelabv1.Packages) {
 	m.Suspect = m.Held()
 	if system != m.System {
@@ -124,14 +124,14 @@ func (m *Maintenance) BeginInstall(run int64, system int32, pk *homelabv1.Packag
 	m.Booted = false
 }
 
-// EndInstall notes that it has succeeded.
+// EndInstall records that the installation has succeeded.
 func (m *Maintenance) EndInstall() {
 	m.enterState(Installed)
 	m.Complete = true
 	m.CatchUp(m.System)
 }
 
-// BeginStart notes that a guest is about to start. That matters only if an update waits for this boot.
+// BeginStart records that a guest is about to start. That matters only if an update waits for this boot.
 func (m *Maintenance) BeginStart(system int32, dueBy time.Time) {
 	if m.State == Installed && system == m.System {
 		m.enterState(Rebooting)
@@ -146,7 +146,7 @@ func (m *Maintenance) ExpectBack(bootID string, dueBy time.Time) {
 	m.DueBy = dueBy
 }
 
-// BeginReboot notes that a host's reboot is about to be sent.
+// BeginReboot records that a host's reboot is about to be sent.
 func (m *Maintenance) BeginReboot(run int64, turn string, boots PackageSet) {
 	m.enterState(Rebooting)
 	m.Booted = true
@@ -156,7 +156,7 @@ func (m *Maintenance) BeginReboot(run int64, turn string, boots PackageSet) {
 	m.Complete = true
 }
 
-// CancelReboot notes that the host has refused it.
+// CancelReboot records that the host has refused the reboot.
 func (m *Maintenance) CancelReboot() {
 	if m.State == Rebooting {
 		m.enterState(Installed)
@@ -165,13 +165,13 @@ func (m *Maintenance) CancelReboot() {
 	}
 }
 
-// Fail notes a failure that says nothing against the packages, such as a full disk.
+// Fail records a failure that says nothing against the packages, such as a full disk.
 func (m *Maintenance) Fail(why string) {
 	m.State = UpdateFailed
 	m.Failure = human.FirstLine(why)
 }
 
-// MarkMissed notes that a run could not begin an installation that a person had confirmed.
+// MarkMissed records that a run could not begin an installation that a person had confirmed.
 func (m *Maintenance) MarkMissed(run int64, system int32, why string) {
 	if m.Open() {
 		return // an interrupted attempt has begun it
@@ -180,7 +180,7 @@ func (m *Maintenance) MarkMissed(run int64, system int32, why string) {
 	m.Fail(why)
 }
 
-// MarkDown notes that a system does not work after its update. The first reason stays.
+// MarkDown records that a system does not work after its update. The first reason stays.
 func (m *Maintenance) MarkDown(system int32, why string) {
 	if m.Open() && !m.Down && system == m.System {
 		m.Fail(why)
@@ -188,7 +188,7 @@ func (m *Maintenance) MarkDown(system int32, why string) {
 	}
 }
 
-// Release lets other machines have the versions, because a person says so.
+// UnblockVersions lets other machines install the blocked package versions, at a user's request.
 func (m *Maintenance) Release() {
 	if m.Held().IsZero() {
 		return
@@ -197,16 +197,16 @@ func (m *Maintenance) Release() {
 	m.Suspect = PackageSet{}
 }
 
-// LeaveOut notes why an update leaves the guest out. The empty reason says that it does not.
+// SetSkipReason records why an update skips the guest. An empty reason means that the guest is not skipped.
 func (m *Maintenance) LeaveOut(why string) { m.LeftOut = human.FirstLine(why) }
 
-// MissWindow notes that a window has passed without the guest's update.
+// MissWindow records that a window has passed without the guest's update.
 func (m *Maintenance) MissWindow(why string) {
 	m.LeaveOut(why)
 	m.MissedWindows++
 }
 
-// mostDeferrals keeps a replica that stays down, or a Job that always runs, from preventing a restart for good.
+// maxDeferrals keeps a replica that stays down, or a Job that always runs, from preventing a restart forever.
 const mostDeferrals = 2
 
 // DeferRestart reports whether a restart is deferred, and counts that. wanted is whether there is a reason to defer it.
@@ -219,7 +219,7 @@ func (m *Maintenance) DeferRestart(wanted bool) bool {
 	return true
 }
 
-// CatchUp notes that a system has all updates. If it is a new one, it now shows whether they work.
+// MarkUpToDate records that a system has all updates. A new system then shows whether those updates work.
 func (m *Maintenance) CatchUp(system int32) {
 	if m.Watched() {
 		m.System = system
@@ -228,8 +228,8 @@ func (m *Maintenance) CatchUp(system int32) {
 	m.MissedWindows = 0
 }
 
-// StopWindows notes the run that has failed at the guest in a window.
+// StopWindows records the run that has failed at the guest in a window.
 func (m *Maintenance) StopWindows(run int64) { m.FailedWindow = run }
 
-// ResumeWindows ends that.
+// ResumeWindows undoes StopWindows.
 func (m *Maintenance) ResumeWindows() { m.FailedWindow = 0 }

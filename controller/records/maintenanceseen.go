@@ -8,7 +8,8 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// MachineObservation is what an observation shows of a machine. If it neither works nor has a fault, that is unknown, or it is off on purpose.
+// MachineObservation is what an observation shows of a machine. If neither Works nor Fault is set, the machine's state is
+// unknown, or the machine is off on purpose.
 type MachineObservation struct {
 	Works bool
 	Fault string
@@ -18,7 +19,7 @@ type MachineObservation struct {
 	Packages *homelabv1.Packages
 	// System is for a guest, as in Maintenance.
 	System int32
-	// BootID and Drained are for a host. The former is empty if it does not answer.
+	// BootID and Drained are for a host. BootID is empty if the host is unreachable.
 	BootID  string
 	Drained bool
 }

@@ -24,8 +24,8 @@ func (r Guest) OwnLabels() []string {
 	return append(strings.Fields(r.Inside["k3s.labels"]), r.NodeLabels...)
 }
 
-// NextNode returns the settings for the Node that follows node, or nil. node is nil if it is gone already. member is nil for a
-// guest that the Spec has in no cluster.
+// NextNodeSettings returns the settings for the Node that replaces node, or nil. node is nil if it is gone already. k3sNode is
+// nil for a guest that the Spec has in no cluster.
 func (r Guest) NextNode(node *homelabv1.Node, member *spec.Member) *NodeSettings {
 	var next NodeSettings
 	switch unfinished := node == nil || r.NodeLacksSettings(node); {
@@ -67,7 +67,7 @@ func (r Guest) NodeLacksSettings(node *homelabv1.Node) bool {
 	return isSuccessor || slices.ContainsFunc(node.GetTaints(), k3s.IsReturningTaint)
 }
 
-// NodeRemembered stores the settings for a guest's next Node. nil ends that.
+// SaveNodeSettings returns the write that stores the settings for a guest's next Node. nil clears them.
 func NodeRemembered(guest string, s *NodeSettings) Write {
 	return Update(guest, func(rec *Guest) { rec.OldNode = s })
 }

@@ -23,7 +23,7 @@ type Result struct {
 	Withheld []string
 }
 
-// Succeeded returns what must be stored after a step has succeeded. For the cordon of a drain, see Drained.
+// RecordStepSuccess returns what must be stored after a step has succeeded. For the cordon of a drain, see MarkCordoned.
 func (r *Run) Succeeded(s *homelabv1.Step, known Lookup, res Result) []Write {
 	guest := s.GetGuest()
 	old, recorded := known(guest)
@@ -125,7 +125,7 @@ func renameDeletedGuest(s *homelabv1.Step, known Lookup) []Write {
 	return []Write{Delete(s.GetWas())}
 }
 
-// recordFreedDisk notes that a guest's retained disk or placeholder VM is gone. The placeholder VM of a deleted guest is
+// recordFreedDisk records that a guest's retained disk or placeholder VM is gone. The placeholder VM of a deleted guest is
 // destroyed together with all data disks of that guest.
 func (r *Run) recordFreedDisk(s *homelabv1.Step, old Guest) []Write {
 	if old.UUID == "" {
@@ -146,7 +146,7 @@ func (r *Run) recordFreedDisk(s *homelabv1.Step, old Guest) []Write {
 	})}
 }
 
-// recordStepResult notes what a step has done to its guest, and found out about it. old is the record until now.
+// recordStepResult records what a step has done to its guest, and found out about it. old is the record until now.
 func (r *Run) recordStepResult(s *homelabv1.Step, old Guest, res Result) Write {
 	g := old.AsCreated(r.sp.Guests[s.GetGuest()])
 	return Update(s.GetGuest(), func(rec *Guest) {
@@ -206,7 +206,7 @@ func (r *Run) recordVMChange(rec *Guest, s *homelabv1.Step, started bool) {
 	}
 }
 
-// firstJoin notes the settings that a guest gets with its first join. withheld are the manifests that it did not get.
+// firstJoin records the settings that a guest gets with its first join. withheld are the manifests that it did not get.
 func (r *Guest) firstJoin(sp *spec.Spec, g *spec.Guest, withheld []string) {
 	r.Role = RoleOf(g)
 	r.Removed = false
@@ -228,14 +228,14 @@ func (r *Guest) firstJoin(sp *spec.Spec, g *spec.Guest, withheld []string) {
 	}
 }
 
-// setAppliedK3sConfig notes that the node has the k3s settings and files of the Spec.
+// setAppliedK3sConfig records that the node has the k3s settings and files of the Spec.
 func (r *Guest) setAppliedK3sConfig(sp *spec.Spec, g *spec.Guest) {
 	r.K3s = k3s.Comparable(k3s.OfRole(g.K3s.Role, sp.K3s.ConfigOf(g.K3s)))
 	r.Updating = false
 	r.K3sFiles = k3s.Sums(sp.K3s.FilesOf(g.K3s))
 }
 
-// recordLearned notes what the agent found out during a step.
+// recordLearned records what the agent found out during a step.
 func (r *Guest) recordLearned(a homelabv1.Action, l *agentv1.Learned, member bool, now time.Time) {
 	if len(l.GetMacs()) > 0 {
 		r.MACs = l.GetMacs()
@@ -298,7 +298,7 @@ func (r *Guest) recordLearned(a homelabv1.Action, l *agentv1.Learned, member boo
 	}
 }
 
-// learnSystem notes what the agent has read from the guest's system disk.
+// learnSystem records what the agent has read from the guest's system disk.
 func (r *Guest) learnSystem(l *agentv1.Learned) {
 	r.MachineID = cmp.Or(l.GetMachineId(), r.MachineID)
 	r.NodeName = cmp.Or(l.GetNodeName(), r.NodeName)

@@ -92,7 +92,7 @@ func (r *Run) VM(s *homelabv1.Step) *homelabv1.VirtualMachine {
 	return Guest{VMID: s.GetVmid(), UUID: s.GetUuid()}.VMIn(r.hosts[s.GetHost()])
 }
 
-// HolderVM is VM for the placeholder VM or rollback-disk VM that a step names.
+// PlaceholderVM is like VM, but returns the placeholder VM or rollback-disk VM that a step names.
 func (r *Run) HolderVM(s *homelabv1.Step) *homelabv1.VirtualMachine {
 	return Guest{VMID: s.GetHolderVmid(), UUID: s.GetHolderUuid()}.VMIn(r.hosts[s.GetHost()])
 }

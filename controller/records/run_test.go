@@ -169,7 +169,7 @@ func TestGuestRecordLearnsFromStepResults(t *testing.T) {
 	}
 }
 
-// What its own entry wants of an adopted VM counts as the Spec's only if the VM has it.
+// The settings in an adopted VM's own entry count as applied from the Spec only if the VM has them.
 func TestAdoptedVMHasWhatItsEntryWants(t *testing.T) {
 	vm := func(cpus int32, tags ...string) *homelabv1.Hardware {
 		return &homelabv1.Hardware{Cpus: cpus, Tags: tags}

@@ -31,7 +31,7 @@ type Found struct {
 }
 
 // Record returns the record of the VM, as far as the VM shows it. Of old, the guest's record until now, only the VMs that
-// keep its disks stay. What is inside the guest is read at the next check, or through its guest agent.
+// retain its disks stay. What is inside the guest is read at the next check, or through its QEMU guest agent.
 func (f Found) Record(sp *spec.Spec, old Guest) Guest {
 	vm := f.VM
 	rec := Guest{
@@ -72,7 +72,7 @@ func (r *Run) Adopted(s *homelabv1.Step, old Guest) Guest {
 
 	sameVM := old.Generation == s.GetGeneration() && old.Host == s.GetHost() && old.VMID == s.GetVmid() && old.UUID == s.GetUuid()
 	if sameVM && (s.GetGeneration() > 0 || action.VariantOf(s) == action.TakeBack) {
-		// The VM is ours already. The caller may change Inside while other steps read the cached record.
+		// The VM is ours already. The caller may change GuestSettings while other steps read the cached record.
 		old.Inside = maps.Clone(old.Inside)
 		return old
 	}

@@ -8,23 +8,23 @@ import (
 	"github.com/homeiac/homelab/internal/k3s/workload"
 )
 
-// Workload is a workload whose pods a run has ended, and that nobody has seen back yet. It names Nodes and no guests, so it
-// outlasts a rename, a move and a deletion.
+// Workload is a workload whose pods a run has terminated, and that was not seen to recover yet. It names Nodes and no guests,
+// so it outlasts a rename, a move and a deletion.
 type Workload struct {
 	workload.ID
 	ReadyBefore int      `json:"readyBefore"`
 	Nodes       []string `json:"nodes"`
-	// MovedAt is when a run last began to end its pods.
+	// MovedAt is when a run last began to terminate the workload's pods.
 	MovedAt time.Time `json:"movedAt"`
 	// MissingSince is when it was first seen missing although its Nodes were back.
 	MissingSince time.Time `json:"missingSince,omitzero"`
-	// Overdue says why it is not back. It is empty until its time is over.
+	// Overdue says why the workload has not recovered. It is empty until the wait has timed out.
 	Overdue string `json:"overdue,omitempty"`
 	// Excused is how earlier releases stored an Accept. Such a record counts as absent.
 	Excused bool `json:"excused,omitempty"`
 }
 
-// Workloads are those of one cluster. Its methods return changed copies.
+// Workloads are the moved workloads of one cluster. Its methods return changed copies.
 type Workloads []Workload
 
 func (all Workloads) index(id workload.ID) int {
@@ -53,8 +53,8 @@ func (all Workloads) Awaited(node string) (own, others Workloads) {
 	return own, others
 }
 
-// Add adds workloads whose pods are about to end. One that is not back from an earlier outage keeps its earlier count, or it would
-// pass as broken before.
+// Add adds workloads whose pods are about to be terminated. A workload that has not recovered from an earlier outage keeps
+// its earlier count of Ready pods, or it would seem to have been broken before.
 func (all Workloads) Add(moved []*homelabv1.Workload, now time.Time) Workloads {
 	all = slices.Clone(all)
 	for _, m := range moved {
@@ -78,8 +78,8 @@ func (all Workloads) Add(moved []*homelabv1.Workload, now time.Time) Workloads {
 	return all
 }
 
-// Observe takes in the states of the workloads in asked, and drops those that are back. One that a run has moved again since
-// stays as it is. overdue judges the others, by how long they have been missing.
+// Observe applies the states of the workloads in asked, and drops those that have recovered. A workload that a run has moved
+// again since stays unchanged. overdue judges the others, by how long they have been missing.
 func (all Workloads) Observe(asked Workloads, states []*homelabv1.WorkloadState, now time.Time, overdue Overdue) Workloads {
 	all = slices.Clone(all)
 	for _, s := range states {
@@ -106,13 +106,13 @@ func (all Workloads) Observe(asked Workloads, states []*homelabv1.WorkloadState,
 	return all
 }
 
-// Overdue reports whether the time of a workload that is starting or failing is over.
+// OverdueFunc reports whether the wait for a workload that is starting or failing has timed out.
 type Overdue func(r homelabv1.Recovery, missingFor time.Duration) bool
 
-// NotYet is the Overdue of a run that still waits.
+// NotOverdue is the OverdueFunc of a run that still waits.
 func NotYet(homelabv1.Recovery, time.Duration) bool { return false }
 
-// After returns the Overdue for a timeout. A workload that is starting gets extra time.
+// OverdueAfter returns the OverdueFunc for a timeout. A workload that is starting gets extra time.
 func After(timeout, extra time.Duration) Overdue {
 	return func(r homelabv1.Recovery, missingFor time.Duration) bool {
 		if r == workload.Starting {

@@ -10,14 +10,14 @@ import (
 // Defaulting says how the Spec of a request was completed.
 type Defaulting struct {
 	Choices *spec.Choices
-	// After is the Spec that the fleet followed when the choices were made, or nil.
+	// BaseSpec is the Spec that the fleet followed when the values were assigned, or nil.
 	After *spec.Spec
-	// New are the choices that were not made before. Notes name the guests that have no place yet.
+	// New are the values that are assigned for the first time. Notes name the guests that could not be placed yet.
 	New   []*homelabv1.Choice
 	Notes []*homelabv1.Note
 }
 
-// addChoices adds the choices of a short Spec to its plan. An operation stores none, and so shows none.
+// addChoices adds the automatically assigned values of a short Spec to its plan. An operation stores none, and so shows none.
 func (req Request) addChoices(p *homelabv1.Plan, first bool) {
 	storesChoices := req.Options.Op == nil || p.GetForgetsCluster()
 	if req.Defaulting == nil || !storesChoices {

@@ -17,7 +17,7 @@ import (
 // impactTimeout is how long a plan waits for the cost of its drains.
 const impactTimeout = 15 * time.Second
 
-// addImpacts says in plans of one Spec what their drains cost. It reads the pods once, and not at all if no plan ends any.
+// addImpacts adds to the plans of one Spec what their drains cost. It reads the pods once, and only if a plan terminates any.
 func (pl *Planner) addImpacts(ctx context.Context, sp *spec.Spec, w fleet.State, plans ...*homelabv1.Plan) {
 	var outages []*homelabv1.Outage
 	for _, p := range plans {

@@ -71,7 +71,7 @@ func (req *Request) AwaitUntil(t time.Time) {
 	req.Options.Op = &op
 }
 
-// previewStages plans the later stages on the present state w. If any stage is held up, p does nothing, and has all reasons.
+// previewStages plans the later stages on the present state w. If any stage is blocked, p does nothing, and has all reasons.
 func (pl *Planner) previewStages(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) {
 	states := map[*spec.Spec]fleet.State{req.Spec: w}
 	next := &homelabv1.NextPart{Preview: &homelabv1.Plan{}}
@@ -123,7 +123,7 @@ func (pl *Planner) previewStages(ctx context.Context, req Request, w fleet.State
 	}
 }
 
-// dropRepeatedWarnings removes the warnings from a part that an earlier part has.
+// dropRepeatedWarnings removes the warnings from a stage's plan that an earlier stage already has.
 func dropRepeatedWarnings(p *homelabv1.Plan, earlier []*homelabv1.Plan) {
 	for _, before := range earlier {
 		for _, said := range before.GetNotes() {

@@ -55,7 +55,8 @@ func (pl *Planner) Make(sp *spec.Spec, w fleet.State) *homelabv1.Plan {
 	return pl.MakePlan(pl.fleet.Desired(sp, w), fleet.Observed(sp, w), pl.fleet.Now())
 }
 
-// Complete adds what the planner does not know: what its drains cost, the stage that follows, how the Spec changes, and its new choices.
+// Complete adds to a plan what package plan does not know: the cost of its drains, the stage that follows, how the Spec
+// changes, and the newly assigned values.
 func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan, first bool) {
 	pl.refuseForVersion(req, w, p)
 	pl.addImpacts(ctx, req.Spec, w, p)

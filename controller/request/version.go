@@ -9,8 +9,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// RefusedVersion returns why the cluster cannot go to the new k3s.version of an applied file. A version that is stored already
-// holds up nothing, so that repairs go on.
+// CheckVersion returns why the cluster cannot move to the new k3s.version of an applied file. A version that is stored already
+// blocks nothing, so that repairs continue.
 func (req Request) RefusedVersion(f *fleet.Fleet, w fleet.State) blocker.Reason {
 	last := w.Specs.Own.Complete
 	if req.Options.Op != nil || len(req.Text) == 0 || last == nil {

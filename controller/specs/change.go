@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Change returns how sp differs from its stored version, or nil. runs reports whether a guest's VM runs. If
-// becomesDefault, a change of the default Spec counts too. written is sp before its choices, or nil if its text is the stored one.
+// Change returns how sp differs from its stored version, or nil. runs reports whether a guest's VM runs. If becomesDefault,
+// a change of the default Spec counts too. written is sp without its assigned values, or nil if its text is the stored one.
 func (sc Scope) Change(sp, written *spec.Spec, becomesDefault bool, runs func(guest string) bool) *homelabv1.SpecChange {
 	own := sc.Own
 	last := sc.Own.Complete

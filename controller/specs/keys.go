@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// beyondDigest are the keys that can change while a Spec keeps its digest. They steer later choices.
+// keysOutsideDigest are the keys that can change while a Spec keeps its digest. They affect which values are assigned later.
 var beyondDigest = []string{
 	"was", "vmids", "networks.*.range", "hosts", "hosts.*.reserve.memory", "defaults.hosts", "guests.*.count", "guests.*.hosts", "guests.*.networks[].ip", "k3s.version",
 }
@@ -67,7 +67,7 @@ func guestKey(c spec.Change) string {
 	return strings.TrimPrefix(strings.TrimPrefix(c.Path, "guests.*."), "defaults.")
 }
 
-// keyLines returns a line for each changed key that told does not explain yet. Items with the same change share a line.
+// keyLines returns a line for each changed key that reported does not explain yet. Items with the same change share a line.
 func keyLines(keys []spec.Change, told *homelabv1.SpecChange) []*homelabv1.SettingChange {
 	var order []spec.Change
 	items := map[spec.Change][]string{}

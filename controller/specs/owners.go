@@ -158,8 +158,8 @@ func (sc Scope) droppedGuests(one *Spec, sp *spec.Spec) []string {
 	return slices.DeleteFunc(sc.guestsOf(one, sc.Use), func(guest string) bool { return sp.Guests[guest] != nil || !sc.Use.isKnown(guest) })
 }
 
-// Released returns the records of the other Specs without the guests that sp takes from them. Such a guest has left its Spec,
-// and has neither a VM nor data disks.
+// RecordsAfterRelease returns the records of the other Specs without the guests that sp takes from them. Such a guest has left
+// its Spec, and has neither a VM nor data disks.
 func (sc Scope) Released(sp *spec.Spec) (all []store.Spec) {
 	takes := func(guest string) bool { return sp.Guests[guest] != nil }
 	for _, one := range sc.Others(sp) {

@@ -22,7 +22,7 @@ type Registry struct {
 	readAt   int64
 }
 
-// Read returns the Specs as they are now. A Spec whose text and choices have not changed keeps its Written and Complete.
+// Read returns the current Specs. A Spec whose text and assigned values have not changed keeps its Written and Complete.
 func (r *Registry) Read(ctx context.Context, table store.SpecTable, log *slog.Logger) (*Set, error) {
 	stored, err := table.All(ctx)
 	if err != nil {

@@ -1,6 +1,6 @@
 // Package specs knows the stored Specs of a fleet, and what each of them owns. Guest names are unique in a fleet, so a
-// Spec owns the guests that it lists and those that have left it. Its choices, cluster, images and unfinished goal are
-// stored under its id.
+// Spec owns the guests that it lists and those that have left it. Its automatically assigned values, cluster, images and
+// unfinished goal are stored under its id.
 //
 // A guest that is known only from the mark on its VM has no owner, because the mark names no Spec. Any Spec may claim it.
 // Until then it is shown with the default Spec, and is deleted only by its name.
@@ -25,18 +25,18 @@ var ErrNone = errdefs.Errorf(errdefs.ErrNotFound, "no Spec was applied yet; %v",
 
 // Spec is one Spec of the fleet. Callers share it, and must not modify it.
 type Spec struct {
-	// Spec is its record. Only ID is set if it is new, and only ID and Left if it was set aside.
+	// Spec is the stored record. Only ID is set for a new Spec, and only ID and DroppedGuests for one that was set aside.
 	store.Spec
 	Name string
-	// Written is the parsed text, and Complete has the choices written in. They are the same unless the Spec is short.
-	// Complete is nil if the Spec is new, was set aside, or is too new for this program.
+	// Written is the parsed text, and Complete also has the automatically assigned values. They are the same unless the Spec
+	// is short. Complete is nil if the Spec is new, was set aside, or is too new for this program.
 	Written, Complete *spec.Spec
 	// SetAside is true if an earlier release kept only its name, its guests, and the Endpoint that its servers share.
 	SetAside bool
 	Endpoint string
 	// Goal is its unfinished goal, or nil.
 	Goal *goal.Goal
-	// FailedGoals hold up nothing but windows. The latest is the last.
+	// FailedGoals block only update windows. The latest comes last.
 	FailedGoals []goal.Goal
 }
 
@@ -52,7 +52,7 @@ func (s *Spec) Guests() []string { return slices.Concat(s.Left, s.listedGuests()
 // Unsettled reports whether a goal or a restore has not ended.
 func (s *Spec) Unsettled() bool { return s.Goal != nil || s.GivenUpFor != "" }
 
-// Restores returns the snapshot of a restore that has not got past its first part, or "". s may be nil.
+// RestoringSnapshot returns the snapshot of a restore that has not got past its first phase, or "". s may be nil.
 func (s *Spec) Restores() string {
 	switch {
 	case s == nil:
@@ -205,8 +205,8 @@ func (s *Set) unknownSpecError(name string) error {
 	return errdefs.Errorf(errdefs.ErrNotFound, "there is no Spec %s (there are %s); %v", name, strings.Join(names, ", "), remediation.Status.See())
 }
 
-// Continued returns the Spec of which sp is a version, or a new one. sp continues the Spec with its name, or else the
-// one in its key was, or else the one whose guests it has. RefuseTakeover says whether it may. A nil sp is the default.
+// StoredVersionOf returns the Spec of which sp is a version, or a new Spec. That is the Spec with sp's name, or else the one
+// in sp's key "was", or else the one whose guests sp has. CheckTakeover says whether that is allowed. A nil sp is the default.
 func (s *Set) Continued(sp *spec.Spec, use Usage) *Spec {
 	if sp == nil {
 		return s.Default

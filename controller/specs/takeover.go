@@ -43,8 +43,8 @@ func (s *Set) takenNames(sp *spec.Spec, own *Spec, use Usage) (all []takeover) {
 	return all
 }
 
-// RefuseTakeover refuses a Spec, as it is written, that names the guests of another Spec. It accepts a rename: one that the
-// key was states, or an apply of the same guests at the same addresses, which the engine has a person confirm.
+// CheckTakeover refuses a Spec, as it is written, that names the guests of another Spec. It accepts a rename: either the
+// key "was" is set, or an apply has the same guests at the same addresses, which the engine asks the user to confirm.
 func (sc Scope) RefuseTakeover(sp *spec.Spec, applies bool) error {
 	own := sc.Own
 	isNew := sc.Named(sp.Name) == nil && sc.Named(sp.Was) == nil

@@ -22,7 +22,7 @@ func (f Facts) addAdvice(resp *controllerv1.StatusResponse) {
 	}
 }
 
-// addOffers adds the advice for what is no problem to the status of one Spec.
+// addOffers adds to the status of one Spec the next steps that belong to no problem.
 func (f Facts) addOffers(s *controllerv1.StatusResponse, a *plan.Adviser) {
 	offers := a.Offers()
 	if c := s.GetCluster(); c.GetNewerPatch() != "" {

@@ -16,13 +16,13 @@ type BackupStatus struct {
 	// Digest identifies the content of the latest backup.
 	Digest string                                       `json:"digest,omitempty"`
 	Places map[controllerv1.BackupPlaceKind]BackupPlace `json:"places,omitempty"`
-	// More has the further off-site places of a kind, if the Specs name several.
+	// MoreDestinations has the further off-site destinations of a kind, if the Specs name several.
 	More map[controllerv1.BackupPlaceKind][]BackupPlace `json:"more,omitempty"`
 	// Deleted identifies the etcd snapshots that people have deleted last. No new backup holds them.
 	Deleted []string `json:"deleted,omitempty"`
 }
 
-// Of returns the places of a kind.
+// Of returns the backup destinations of the given kind.
 func (s *BackupStatus) Of(k controllerv1.BackupPlaceKind) []BackupPlace {
 	first, used := s.Places[k]
 	if !used {
@@ -31,7 +31,7 @@ func (s *BackupStatus) Of(k controllerv1.BackupPlaceKind) []BackupPlace {
 	return append([]BackupPlace{first}, s.More[k]...)
 }
 
-// Set replaces the places of a kind, within BackupTable.Change.
+// Set replaces the backup destinations of the given kind. Call it within BackupTable.Change.
 func (s *BackupStatus) Set(k controllerv1.BackupPlaceKind, places []BackupPlace) {
 	delete(s.Places, k)
 	delete(s.More, k)
@@ -43,7 +43,7 @@ func (s *BackupStatus) Set(k controllerv1.BackupPlaceKind, places []BackupPlace)
 	}
 }
 
-// BackupPlace is the state of the backups in one place.
+// BackupDestination is the state of the backups at one destination.
 type BackupPlace struct {
 	// Place is the off-site folder or bucket.
 	Place string `json:"place,omitempty"`

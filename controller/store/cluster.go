@@ -29,7 +29,7 @@ func (t ClusterTable) Put(ctx context.Context, lock *Lock, id SpecID, record *ho
 }
 
 // Delete replaces the record with next, or removes it if next is nil. It also records that the guests are no longer
-// nodes, and that their k3s belongs to a cluster that was given up.
+// nodes, and that their k3s belongs to a discarded cluster.
 func (t ClusterTable) Delete(ctx context.Context, lock *Lock, id SpecID, guests []string, next *homelabv1.ClusterRecord) error {
 	known, err := GuestTable(t).All(ctx)
 	if err != nil {
@@ -60,7 +60,7 @@ func (t ClusterTable) UnmanagedNodes(ctx context.Context, id SpecID) ([]records.
 	return getOrZero[[]records.UnmanagedNode](ctx, t.db, id.key(unmanagedKind))
 }
 
-// PutUnmanagedNodes replaces those nodes. They come from an observation, so it needs no lock.
+// PutUnmanagedNodes replaces the unmanaged nodes. They come from an observation, so the write needs no lock.
 func (t ClusterTable) PutUnmanagedNodes(ctx context.Context, id SpecID, nodes []records.UnmanagedNode) error {
 	return putJSON(ctx, t.db, nil, id.key(unmanagedKind), nodes)
 }

@@ -21,7 +21,7 @@ func (t DrainTable) Put(ctx context.Context, lock *Lock, host string, d records.
 	return putJSON(ctx, t.db, lock, "drains/"+host, d)
 }
 
-// End notes that the drain of that time no longer keeps the host's guests off. It needs no lock.
+// End records that the drain of that time no longer keeps the host's guests off. It needs no lock.
 func (t DrainTable) End(ctx context.Context, host string, at time.Time) error {
 	_, err := changeJSON(ctx, t.db, "drains/"+host, func(d *records.Drain, found bool) error {
 		if !found || !d.At.Equal(at) {

@@ -15,7 +15,7 @@ import (
 
 const (
 	goalKind = "goal"
-	// Failed goals have a key of their own, because a release resumes whatever it finds under goalKind.
+	// Failed goals have a key of their own, because an earlier release resumes whatever it finds under goalKind.
 	failedGoalsKind = "failed-goals"
 )
 

@@ -18,7 +18,7 @@ const keepGuestEvents = 200
 // GuestEvent is one line of a guest's event log.
 type GuestEvent struct {
 	At time.Time `json:"at"`
-	// Kind is seen, planned, done, failed, skipped, refused or parked.
+	// Kind is seen, planned, done, failed, skipped, refused or parked (repair is suspended).
 	Kind string `json:"kind"`
 	Text string `json:"text"`
 	// Run is the number of the run that wrote the entry, or 0.

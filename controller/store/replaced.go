@@ -6,8 +6,8 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 )
 
-// ReplacedTable holds the VMs that were replaced after their host was removed. They stay for good, because such a host
-// can come back at any time.
+// ReplacedTable holds the VMs that were replaced after their host was removed. The records are permanent, because such a
+// host can come back at any time.
 type ReplacedTable struct{ db *db }
 
 // All returns the replaced VMs, by uuid.

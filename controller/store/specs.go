@@ -21,15 +21,15 @@ type Spec struct {
 	File string `json:"name"`
 	// Text is the YAML.
 	Text []byte `json:"text"`
-	// Choices completes a short Spec. It is the JSON of spec.Choices, or empty.
+	// Choices has the automatically assigned values that complete a short Spec. It is the JSON of spec.Choices, or empty.
 	Choices []byte `json:"choices,omitempty"`
 	// By is the caller that applied the Spec.
 	By string    `json:"by"`
 	At time.Time `json:"at"`
 	// Since is when the first version was stored. It is zero if an earlier release stored that.
 	Since time.Time `json:"since,omitzero"`
-	// Left are the guests that have left the text, and are still the Spec's own. An earlier release did not record
-	// them, and left RecordsLeft false.
+	// DroppedGuests are the guests that were removed from the text, and that the Spec still owns. An earlier release did not
+	// record them, and left RecordsDropped false.
 	Left        []string `json:"left,omitempty"`
 	RecordsLeft bool     `json:"recordsLeft,omitempty"`
 	// Destroyed is true from hlctl destroy until the next apply.
@@ -105,7 +105,7 @@ func (t SpecTable) decodeSpec(ctx context.Context, v value, rev int64) (Spec, er
 	return head.Spec, err
 }
 
-// Put stores a Spec. If a release had set it aside, that ends.
+// Put stores a Spec. A Spec that an earlier release had set aside is no longer set aside afterwards.
 func (t SpecTable) Put(ctx context.Context, lock *Lock, spec Spec) error {
 	return t.put(ctx, lock, spec)
 }

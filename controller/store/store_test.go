@@ -124,8 +124,7 @@ func TestStoreStartsAfterItWasCutOff(t *testing.T) {
 	expect.DeepEqual(t, "VMIDs", hosts["pve1"].VMIDs, []int32{3, 119})
 }
 
-// etcd's client leaves TLS aside for an address that begins with http, whatever else it
-// was given.
+// etcd's client does not use TLS for an address that begins with http, even if it has certificates.
 func TestExternalEtcdRequiresCertificates(t *testing.T) {
 	for _, endpoint := range []string{"http://127.0.0.1:2379", "unix:///run/etcd", "127.0.0.1:2379", "https://127.0.0.1", "https://user@127.0.0.1:2379", "https://", ""} {
 		if err := store.CheckEndpoint(endpoint); !errors.Is(err, errdefs.ErrInvalid) {
@@ -189,7 +188,7 @@ func TestLockLeftByAKilledControllerIsFree(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Close() // the lock was not given back
+	s.Close() // without releasing the lock
 
 	s = openStore(t, dir)
 	defer s.Close()

@@ -15,7 +15,7 @@ func TestAuditDropsTheOldestEntries(t *testing.T) {
 	}
 	defer s.Close()
 
-	// As if so many had been written before; the first two are to go.
+	// Simulate a full audit log, whose first two entries must be dropped.
 	for n := int64(1); n <= 2; n++ {
 		if _, err := s.db.commit(ctx, "test", nil, s.db.put(trailKey(n), []byte(`{"who":"admin@old"}`)), s.db.put(openKey(n), []byte("controller-1"))); err != nil {
 			t.Fatal(err)

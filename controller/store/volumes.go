@@ -20,7 +20,7 @@ func (t VolumeTable) Get(ctx context.Context, id SpecID) (records.Volumes, error
 	return getOrZero[records.Volumes](ctx, t.db, id.key(volumesKind))
 }
 
-// Put replaces them.
+// Put replaces the volumes of a Spec.
 func (t VolumeTable) Put(ctx context.Context, id SpecID, volumes records.Volumes) error {
 	return putJSON(ctx, t.db, nil, id.key(volumesKind), volumes)
 }

@@ -23,7 +23,7 @@ func (t WindowTable) Get(ctx context.Context, id SpecID) (Window, error) {
 	return getOrZero[Window](ctx, t.db, id.key(windowKind))
 }
 
-// Put stores it.
+// Put stores the last window of a Spec.
 func (t WindowTable) Put(ctx context.Context, lock *Lock, id SpecID, w Window) error {
 	return putJSON(ctx, t.db, lock, id.key(windowKind), w)
 }

@@ -18,7 +18,7 @@ func isWorkloadsKey(key string) bool {
 // WorkloadTable holds, for each Spec, the workloads that runs have moved and that are not back yet.
 type WorkloadTable struct{ db *db }
 
-// Get returns them.
+// Get returns the moved workloads of a Spec.
 func (t WorkloadTable) Get(ctx context.Context, id SpecID) (records.Workloads, error) {
 	return getOrZero[records.Workloads](ctx, t.db, id.key(workloadsKind))
 }

@@ -15,7 +15,7 @@ type activity struct {
 }
 
 // activitySince returns what runs have done since a time. A run that ended during an observation still explains what was
-// seen, and the guests of a goal's part stay busy until its next part has ended.
+// seen, and the guests of a goal's phase stay busy until the next phase has ended.
 func (w *Watcher) activitySince(ctx context.Context, since time.Time) (activity, error) {
 	_, held, err := w.fleet.Store.RunLock.Holder(ctx)
 	if err != nil {

@@ -17,7 +17,7 @@ type firstSeen struct {
 	times map[string]*timestamppb.Timestamp // by problem id; replaced and never changed, because responses share it
 }
 
-// update notes the problems of a status, and sets its FirstSeen.
+// update records the problems of a status, and sets its FirstSeen.
 func (f *firstSeen) update(s *controllerv1.StatusResponse, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

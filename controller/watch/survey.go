@@ -31,8 +31,8 @@ type view struct {
 	newest    status.NewestSnapshot
 }
 
-// Status returns the status of the fleet, and publishes it. With fresh, it observes the hosts now. With looks, it also
-// checks the guests from inside.
+// Status returns the status of the fleet, and publishes it. With fresh, it observes the hosts now. With probeGuests, it also
+// probes the guests from inside.
 func (w *Watcher) Status(ctx context.Context, fresh, looks bool) (*controllerv1.StatusResponse, error) {
 	_, s, err := w.observeStatus(ctx, fresh, looks)
 	return s, err

@@ -15,8 +15,8 @@ import (
 // workloadsTimeout is how long a status waits for the pods. Without them, it shows what was seen last.
 const workloadsTimeout = 8 * time.Second
 
-// addWorkloads gives a view the moved workloads that are not back, and the pods that need attention. With looks, it checks them
-// first. It reads no pod unless a record or a Node gives a reason.
+// addWorkloads gives a view the moved workloads that have not recovered, and the pods that need attention. With probeGuests,
+// it checks them first. It reads no pod unless a record or a Node gives a reason.
 func (w *Watcher) addWorkloads(ctx context.Context, v *view, looks bool) (err error) {
 	sp := v.spec.Complete
 	table := w.fleet.Store.Workloads
@@ -29,7 +29,7 @@ func (w *Watcher) addWorkloads(ctx context.Context, v *view, looks bool) (err er
 		return err
 	}
 
-	// A run records a workload before it evicts its pods, which would pass as back.
+	// A run records a workload before it evicts the pods, so the workload would seem to have recovered.
 	v.state.Pods = w.lastFindings(sp)
 	_, running, err := w.fleet.Store.RunLock.Holder(ctx)
 	if err != nil || running || !looks || len(fleet.StepsInFlight(v.state.Hosts)) > 0 {

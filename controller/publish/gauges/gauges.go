@@ -36,7 +36,7 @@ func New(last func() *controllerv1.StatusResponse) *Metrics {
 // Result says how a step ended.
 type Result string
 
-// The results. A step that only waited is given up when its run is interrupted.
+// The results. A step that only waited is abandoned when its run is interrupted.
 const (
 	Done    Result = "done"
 	Failed  Result = "failed"
@@ -90,7 +90,8 @@ func (g packageGauges) emit(pk *homelabv1.Packages, emit func(*prometheus.Desc, 
 // quorumGauges describe one cluster.
 type quorumGauges struct{ margin, voters *prometheus.Desc }
 
-// clusterGauges returns them with labels. The cluster of the oldest Spec has none, as before there were several Specs.
+// clusterGauges returns the quorum gauges with the given labels. The cluster of the oldest Spec has no label, as in the
+// releases that had only one Spec.
 func clusterGauges(labels ...string) quorumGauges {
 	return quorumGauges{
 		newGaugeDesc("homelab_quorum_margin", "How many more etcd members may fail before the cluster stops; negative without quorum.", labels...),
@@ -185,7 +186,7 @@ func emitQuorum(s *controllerv1.StatusResponse, list problem.List, emit func(*pr
 	}
 }
 
-// emitProblems emits each problem, and the number of roots of each severity.
+// emitProblems emits each problem, and the number of root causes of each severity.
 func emitProblems(list problem.List, emit func(*prometheus.Desc, float64, ...string)) {
 	roots := map[problem.Severity]int{}
 	for _, p := range list {

@@ -33,7 +33,7 @@ func newKey(t *testing.T) mark.Key {
 	return key
 }
 
-// fleetOf has one host with healthy guests.
+// fleetOf returns the status of one host with healthy guests.
 func fleetOf(guests ...string) *controllerv1.StatusResponse {
 	s := &controllerv1.StatusResponse{Fleet: "home", Hosts: []*homelabv1.HostStatus{{Name: "pve1", State: homelabv1.HostState_HOST_STATE_ONLINE}}}
 	for _, name := range guests {

@@ -37,8 +37,8 @@ func keyOf(topic problem.Topic, name string) string {
 
 func incidentKey(p problem.Problem) string { return keyOf(p.Kind.Info().Topic, p.Subject.Name) }
 
-// incidentChanges returns the incidents that begin, change or end. Only a root begins one. A problem of any severity keeps
-// its incident open: a guest that is being repaired is not healthy yet.
+// incidentChanges returns the incidents that begin, change or end. Only a root cause begins an incident. A problem of any
+// severity keeps its incident open: a guest that is being repaired is not healthy yet.
 func incidentChanges(open map[string]store.Incident, s *controllerv1.StatusResponse, problems problem.List, at time.Time) []change {
 	var changes []change
 	present := map[string]bool{}
@@ -178,7 +178,7 @@ func afterRun(open map[string]store.Incident, r *controllerv1.RunRecord, at time
 		text := fmt.Sprintf("Run %d by %s failed: %d done, %d failed, %d skipped.\n%v",
 			r.GetRun(), r.GetBy(), sum.GetDone(), sum.GetFailed()+sum.GetRefused(), sum.GetSkipped(), remediation.ShowRun.To("See", fmt.Sprint(r.GetRun())))
 		return []change{{key: runs, now: store.Incident{Since: at}, text: text}}
-	case succeeded && is: // do not wait to settle: the next run may be far off
+	case succeeded && is: // without resolveDelay, because the next run may be far off
 		text := fmt.Sprintf("Run %d succeeded, %s after the failure", r.GetRun(), human.Span(at.Sub(was.Since)))
 		return []change{{key: runs, now: was, ends: true, text: text}}
 	}

@@ -241,7 +241,7 @@ func TestErrorsContainNoSecrets(t *testing.T) {
 		wantNoSecret(t, err)
 	}
 
-	// These know one server only, which is not asked here.
+	// These services have a fixed server, which the test does not contact.
 	for _, u := range []string{"telegram://110201543:hunter2@telegram?chats=secret-chat", "discord://hunter2@secret-hook"} {
 		s, err := newService(u)
 		if err != nil {

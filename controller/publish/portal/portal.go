@@ -86,7 +86,7 @@ type site struct {
 	end func()
 }
 
-// New returns a portal. Call Use next.
+// New returns a portal. Call SetSessionTable next.
 func New(cfg Config, creds *rpc.Credentials, now func() time.Time, log *slog.Logger) *Portal {
 	return &Portal{cfg: cfg, creds: creds, now: now, log: log, open: map[string]*site{}}
 }

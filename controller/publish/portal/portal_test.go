@@ -24,7 +24,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// fakeService knows who paused.
+// fakeService records who has called Pause.
 type fakeService struct {
 	controllerv1.UnimplementedControllerServiceServer
 	mu sync.Mutex
@@ -43,7 +43,7 @@ func (s *fakeService) Pause(ctx context.Context, _ *controllerv1.PauseRequest) (
 	return new(controllerv1.PauseResponse), err
 }
 
-// browser is one with cookies of its own.
+// browser is an HTTP client with its own cookies.
 type browser struct {
 	t *testing.T
 	http.Client

@@ -2,7 +2,7 @@
 // backup, or lag because the result of a step was lost. The package is pure. It stands beside package records because it
 // needs the planner's assessment, which reads the records.
 //
-// Marks comes first. The caller then probes the guests that it has found, and calls Looks.
+// FromMarks comes first. The caller then probes the guests that it has found, and calls FromProbes.
 package correct
 
 import (
@@ -18,17 +18,17 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-// Result says what Marks has corrected.
+// Result says what FromMarks has corrected.
 type Result struct {
 	// Guests names the corrected records that are to be stored.
 	Guests []string
 	// FormerNames are the names whose stored records belong to a VM with another name by now.
 	FormerNames []string
-	// LookAgain has the hosts on which such a guest runs.
+	// HostsToProbe has the hosts on which a corrected guest runs.
 	LookAgain map[string]bool
 }
 
-// Marks corrects want.Guests, in place, by the VMs with our verified mark. It leaves the guests of other Specs to those.
+// FromMarks corrects want.Guests, in place, from the VMs with our verified mark. It skips the guests of other Specs.
 func Marks(want assess.Desired, seen assess.Observed, now time.Time) Result {
 	c := &byMarks{want: want, seen: seen, marked: markedVMs(want, seen), Result: Result{LookAgain: map[string]bool{}}}
 	c.correctNames()
@@ -39,7 +39,7 @@ func Marks(want assess.Desired, seen assess.Observed, now time.Time) Result {
 	return c.Result
 }
 
-// Writes returns what stores the corrected records of guests, and forgets their former names.
+// Writes returns the writes that store the corrected records of guests, and delete the records under their former names.
 func Writes(guests map[string]records.Guest, corrected, formerNames []string) (all []records.Write) {
 	for _, name := range corrected {
 		if rec := guests[name]; rec.UUID != "" {
@@ -57,7 +57,7 @@ func Writes(guests map[string]records.Guest, corrected, formerNames []string) (a
 	return all
 }
 
-// byMarks holds the state of one call of Marks.
+// markCorrector holds the state of one call of FromMarks.
 type byMarks struct {
 	Result
 	want   assess.Desired
@@ -158,7 +158,7 @@ func (c *byMarks) correctSpecGuests(st *assess.State) {
 			// Proxmox moved the VM, and the Spec agrees.
 			rec.MovedFrom = rec.Host
 			rec.Host = g.Want.Host
-		case !slices.Contains(c.Guests, g.Name): // names has not moved it
+		case !slices.Contains(c.Guests, g.Name): // correctNames has not moved it
 			continue
 		}
 

@@ -19,7 +19,7 @@ import (
 // A stale record does not know the runs since its backup. What the Spec wants and the VM already has counts as their
 // work. In any other record, such a difference is somebody's change by hand.
 
-// catchUp corrects a stale record. look is nil if the guest did not answer, and last is the stored Spec, or nil.
+// correctStaleRecord corrects a stale record. probe is nil if the guest did not answer, and last is the stored Spec, or nil.
 func (g *guest) catchUp(last *spec.Spec, vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) {
 	before := g.rec
 	g.catchUpWithVM(vm)
@@ -30,7 +30,7 @@ func (g *guest) catchUp(last *spec.Spec, vm *homelabv1.VirtualMachine, look *hom
 	g.changed = g.changed || !reflect.DeepEqual(before, g.rec)
 }
 
-// catchUpWithVM notes the Spec's settings that the VM has.
+// catchUpWithVM records the Spec's settings that the VM has.
 func (g *guest) catchUpWithVM(vm *homelabv1.VirtualMachine) {
 	rec := &g.rec
 	have := vm.GetHardware()
@@ -71,7 +71,7 @@ func (g *guest) catchUpWithVM(vm *homelabv1.VirtualMachine) {
 	}
 }
 
-// catchUpWithProbe notes whether the guest has left the cluster or has another role in it.
+// catchUpWithProbe records whether the guest has left the cluster or has another role in it.
 func (g *guest) catchUpWithProbe(look *homelabv1.GuestLook) {
 	rec := &g.rec
 	k := look.GetK3S()
@@ -95,8 +95,8 @@ func (g *guest) catchUpWithProbe(look *homelabv1.GuestLook) {
 	}
 }
 
-// agreesWith reports whether the guest was seen to be as a Spec says, in all that a short Spec may leave open. The record
-// and the choices of that Spec then lack nothing. sp may be nil.
+// agreesWith reports whether the guest was seen to match a Spec in every key that a short Spec may leave open. The record
+// and the automatically assigned values of that Spec are then complete. sp may be nil.
 func (g *guest) agreesWith(sp *spec.Spec, vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) bool {
 	have := vm.GetHardware()
 	if sp == nil || sp.Guests[g.inSpec.Name] == nil || have == nil {
