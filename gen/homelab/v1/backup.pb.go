@@ -83,7 +83,7 @@ func (Coverage) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{0}
 }
 
-// BackupPlace is an off-site place for backups of the fleet, as a host reaches it. Either folder or s3_url is set.
+// BackupPlace is an off-site destination for backups of the fleet, as a host reaches it. Either folder or s3_url is set.
 type BackupPlace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The absolute path of a folder on the host.

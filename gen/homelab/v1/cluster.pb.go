@@ -24,15 +24,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Role is the role of a member in the k3s cluster.
+// Role is the role of a node in the k3s cluster.
 type Role int32
 
 const (
-	// Not set: the guest is no member.
+	// Not set: the guest is not a node.
 	Role_ROLE_UNSPECIFIED Role = 0
 	// Control plane and etcd.
 	Role_ROLE_SERVER Role = 1
-	// Workloads only.
+	// A worker: workloads only.
 	Role_ROLE_AGENT Role = 2
 )
 
@@ -206,9 +206,9 @@ type Node struct {
 	Server bool `protobuf:"varint,5,opt,name=server,proto3" json:"server,omitempty"`
 	// The internal address.
 	Address string `protobuf:"bytes,6,opt,name=address,proto3" json:"address,omitempty"`
-	// The name of its etcd member, from its annotation; empty for agents.
+	// The name of its etcd member, from its annotation; empty for workers.
 	EtcdName string `protobuf:"bytes,7,opt,name=etcd_name,json=etcdName,proto3" json:"etcd_name,omitempty"`
-	// Whether it takes no new pods (spec.unschedulable).
+	// Whether it is unschedulable (spec.unschedulable).
 	Cordoned bool `protobuf:"varint,8,opt,name=cordoned,proto3" json:"cordoned,omitempty"`
 	// Claims (namespace/name) whose volumes exist only on this Node. The list is complete only when
 	// NodesView.volumes_known is yes.
@@ -379,8 +379,8 @@ type Manifest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Where it is in the guest.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	// The objects that are deleted when they leave it, sorted: KIND[.GROUP]/[NAMESPACE/]NAME, the kind in lower case.
-	// The namespace default is left out.
+	// The objects that are deleted when they are removed from the file, sorted: KIND[.GROUP]/[NAMESPACE/]NAME, the kind in lower case.
+	// The namespace default is omitted.
 	Objects       []string `protobuf:"bytes,2,rep,name=objects,proto3" json:"objects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -774,7 +774,7 @@ type EtcdView struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether etcd answered.
 	Known *Fact `protobuf:"bytes,1,opt,name=known,proto3" json:"known,omitempty"`
-	// The members.
+	// The etcd members.
 	Members []*EtcdMember `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
 	// The id of the member that answered, in hex.
 	SelfId string `protobuf:"bytes,3,opt,name=self_id,json=selfId,proto3" json:"self_id,omitempty"`
@@ -1280,7 +1280,7 @@ type ClusterRecord struct {
 	CaHash string `protobuf:"bytes,1,opt,name=ca_hash,json=caHash,proto3" json:"ca_hash,omitempty"`
 	// The guest that started the cluster.
 	FirstGuest string `protobuf:"bytes,2,opt,name=first_guest,json=firstGuest,proto3" json:"first_guest,omitempty"`
-	// The k3s version that members join with.
+	// The k3s version that nodes join with.
 	Version string `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
 	// When cluster-init started, RFC 3339.
 	Created string `protobuf:"bytes,4,opt,name=created,proto3" json:"created,omitempty"`
@@ -1289,7 +1289,7 @@ type ClusterRecord struct {
 	// What the cluster starts with, until it runs; unset for an empty one. Together with a ca_hash, it is the snapshot that
 	// first_guest, the only server, gets after its recreation.
 	Restoration *Restoration `protobuf:"bytes,10,opt,name=restoration,proto3" json:"restoration,omitempty"`
-	// The name of the snapshot that is being restored, until an apply has come to its end.
+	// The name of the snapshot that is being restored, until an apply has finished.
 	Restoring string `protobuf:"bytes,11,opt,name=restoring,proto3" json:"restoring,omitempty"`
 	// Identifies the cluster in its snapshots, also after a restore, a rename or a new CA. It is the ca_hash at its first
 	// snapshot, unless it is a copy of another Spec's cluster. Empty until then; ca_hash counts instead.
@@ -1420,14 +1420,14 @@ type K3SWant struct {
 	CaHash string `protobuf:"bytes,11,opt,name=ca_hash,json=caHash,proto3" json:"ca_hash,omitempty"`
 	// Taints of its Node, key=value:effect or key:effect, sorted.
 	Taints []string `protobuf:"bytes,12,rep,name=taints,proto3" json:"taints,omitempty"`
-	// Files that k3s reads in the guest, beside its config.yaml. Those of an earlier Spec are taken away.
+	// Files that k3s reads in the guest, beside its config.yaml. Those of an earlier Spec are removed.
 	Files []*K3SFile `protobuf:"bytes,13,rep,name=files,proto3" json:"files,omitempty"`
-	// The virtual address of the API; empty when there is none.
+	// The virtual IP of the API; empty when there is none.
 	Vip string `protobuf:"bytes,14,opt,name=vip,proto3" json:"vip,omitempty"`
-	// The present addresses of all servers. A member whose configuration names another one is corrected. Empty when not
+	// The present addresses of all servers. A node whose configuration names another address is corrected. Empty when not
 	// known.
 	Servers []string `protobuf:"bytes,15,rep,name=servers,proto3" json:"servers,omitempty"`
-	// EtcdView.token_id of the cluster. A member whose file holds another token gets this one. Empty when not known.
+	// EtcdView.token_id of the cluster. A node whose file holds another token gets this one. Empty when not known.
 	TokenId string `protobuf:"bytes,50,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
 	// The https address of k3s's releases, if the Spec names one. Empty: the install script decides.
 	Releases string `protobuf:"bytes,16,opt,name=releases,proto3" json:"releases,omitempty"`

@@ -43,8 +43,8 @@ const (
 	EventKind_EVENT_KIND_STEP_DONE EventKind = 5
 	// A step failed.
 	EventKind_EVENT_KIND_STEP_FAILED EventKind = 6
-	// A step did not start, because another step failed or a host stopped answering. Or it only waited, and was
-	// canceled. With the note "needless", it was left out because no reboot was needed, or a window deferred it.
+	// A step did not start, because another step failed or a host became unreachable. Or it only waited, and was
+	// canceled. With the note "needless", it was skipped because no reboot was needed, or a window deferred it.
 	EventKind_EVENT_KIND_STEP_SKIPPED EventKind = 7
 	// A program ran, or something was changed without a program.
 	EventKind_EVENT_KIND_CALL EventKind = 8
@@ -225,7 +225,7 @@ type Event struct {
 	Call *Call `protobuf:"bytes,9,opt,name=call,proto3" json:"call,omitempty"`
 	// How long the step or run took; set in events that end one.
 	Took *durationpb.Duration `protobuf:"bytes,10,opt,name=took,proto3" json:"took,omitempty"`
-	// The longest time that the current wait can last; set while a step waits.
+	// The timeout of the current wait; set while a step waits.
 	Limit *durationpb.Duration `protobuf:"bytes,11,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The note's kind as text (skipped, refused...); for EVENT_KIND_NOTE.
 	Note string `protobuf:"bytes,12,opt,name=note,proto3" json:"note,omitempty"`
@@ -237,7 +237,7 @@ type Event struct {
 	OnlyWaits bool `protobuf:"varint,14,opt,name=only_waits,json=onlyWaits,proto3" json:"only_waits,omitempty"`
 	// How long such a step took in an earlier run; set with EVENT_KIND_STEP_STARTED if there was one.
 	Expected *durationpb.Duration `protobuf:"bytes,15,opt,name=expected,proto3" json:"expected,omitempty"`
-	// The ways out that the text words. Empty from older programs.
+	// The fixes that the text describes. Empty from older programs.
 	WaysOut []*WayOut `protobuf:"bytes,360,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
 	// How many steps the run has; for EVENT_KIND_RUN_STARTED. 0 from older controllers.
 	Steps         int32 `protobuf:"varint,620,opt,name=steps,proto3" json:"steps,omitempty"`
@@ -413,11 +413,11 @@ type Summary struct {
 	Took *durationpb.Duration `protobuf:"bytes,7,opt,name=took,proto3" json:"took,omitempty"`
 	// Whether at least one guest of the Spec is healthy at the end.
 	SomethingHealthy bool `protobuf:"varint,8,opt,name=something_healthy,json=somethingHealthy,proto3" json:"something_healthy,omitempty"`
-	// Whether the k3s API does not answer although it should.
+	// Whether the k3s API is unreachable although it should answer.
 	ApiSilent bool `protobuf:"varint,9,opt,name=api_silent,json=apiSilent,proto3" json:"api_silent,omitempty"`
-	// Whether another part of the same request follows, so that this is not its result.
+	// Whether another phase of the same request follows, so that this summary is not the request's result.
 	Continues bool `protobuf:"varint,10,opt,name=continues,proto3" json:"continues,omitempty"`
-	// The title of that part; empty if it has none.
+	// The title of that phase; empty if it has none.
 	NextTitle string `protobuf:"bytes,220,opt,name=next_title,json=nextTitle,proto3" json:"next_title,omitempty"`
 	// The guests whose change went on although pods had not left their Nodes.
 	Overrides []*Override `protobuf:"bytes,260,rep,name=overrides,proto3" json:"overrides,omitempty"`

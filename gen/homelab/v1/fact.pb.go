@@ -92,9 +92,9 @@ const (
 	Cause_CAUSE_CLOUD_INIT_FAILED Cause = 2
 	// The guest has a wrong address or a wrong hostname.
 	Cause_CAUSE_WRONG_ADDRESS Cause = 3
-	// The kubelet of a Node has not reported to Kubernetes for longer than the grace period.
+	// The kubelet of a Node is unreachable: it has not reported to Kubernetes for longer than the grace period.
 	Cause_CAUSE_KUBELET_SILENT Cause = 4
-	// The host or its agent does not answer.
+	// The host or its agent is unreachable.
 	Cause_CAUSE_HOST_SILENT Cause = 5
 	// There is nothing to do.
 	Cause_CAUSE_NOTHING_TO_DO Cause = 6

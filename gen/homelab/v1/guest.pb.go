@@ -78,15 +78,15 @@ func (Firmware) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{0}
 }
 
-// Backup is whether Proxmox's backups of a VM have a disk.
+// Backup says whether Proxmox's backups of a VM include a disk.
 type Backup int32
 
 const (
 	// As Hardware.exclude_from_backup says. Older agents report nothing else.
 	Backup_BACKUP_UNSPECIFIED Backup = 0
-	// They have it.
+	// Backups include the disk.
 	Backup_BACKUP_INCLUDE Backup = 1
-	// They leave it out.
+	// Backups exclude the disk.
 	Backup_BACKUP_EXCLUDE Backup = 2
 )
 
@@ -466,7 +466,7 @@ type Disk struct {
 	SizeBytes int64 `protobuf:"varint,3,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// Other Proxmox settings of the disk, by name (ssd: 1).
 	Options map[string]string `protobuf:"bytes,4,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Whether backups have it; only in a Hardware.
+	// Whether backups include the disk; only in a Hardware.
 	Backup        Backup `protobuf:"varint,5,opt,name=backup,proto3,enum=homelab.v1.Backup" json:"backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1153,8 +1153,8 @@ type GuestWant struct {
 	OwnCni bool `protobuf:"varint,60,opt,name=own_cni,json=ownCni,proto3" json:"own_cni,omitempty"`
 	// The proxy variables for downloads in the guest, as NAME=value, sorted. An older agent ignores them.
 	Proxy []string `protobuf:"bytes,61,rep,name=proxy,proto3" json:"proxy,omitempty"`
-	// Whether the system disk may have booted before. The agent may then ask the guest agent for the host keys, the
-	// machine-id and the hostname, if they differ from those here. Unset from older controllers.
+	// Whether the VM is reclaimed, or its system disk may have booted before for another reason. The host agent may then ask the
+	// QEMU guest agent for the host keys, the machine-id and the hostname, if they differ from those here. Unset from older controllers.
 	TakesBack bool `protobuf:"varint,62,opt,name=takes_back,json=takesBack,proto3" json:"takes_back,omitempty"`
 	// Whether a new VM gets network data from the agent, which does not rename its interfaces. Otherwise it gets that of
 	// Proxmox. Only in the step that creates the VM; unset from older controllers.
@@ -1699,7 +1699,7 @@ type Drive struct {
 	Shared bool `protobuf:"varint,5,opt,name=shared,proto3" json:"shared,omitempty"`
 	// Whether a snapshot of the VM includes it.
 	InSnapshot bool `protobuf:"varint,6,opt,name=in_snapshot,json=inSnapshot,proto3" json:"in_snapshot,omitempty"`
-	// Whether replication leaves it out (replicate=0).
+	// Whether replication skips it (replicate=0).
 	NotReplicated bool `protobuf:"varint,7,opt,name=not_replicated,json=notReplicated,proto3" json:"not_replicated,omitempty"`
 	// Whether its file or device is proven not to exist.
 	Missing       bool `protobuf:"varint,780,opt,name=missing,proto3" json:"missing,omitempty"`
@@ -1905,7 +1905,7 @@ type VirtualMachine struct {
 	Tags []string `protobuf:"bytes,24,rep,name=tags,proto3" json:"tags,omitempty"`
 	// Whether the configuration could be read. If not, only the VMID is set.
 	Readable *Fact `protobuf:"bytes,25,opt,name=readable,proto3" json:"readable,omitempty"`
-	// The slots and sizes of the disks in the configuration. Volumes of other VMIDs are left out, except at scsi0.
+	// The slots and sizes of the disks in the configuration. Volumes of other VMIDs are omitted, except at scsi0.
 	Disks []*Disk `protobuf:"bytes,26,rep,name=disks,proto3" json:"disks,omitempty"`
 	// Whether one of its disks is a linked clone, or the base volume of a template.
 	LinkedClone bool `protobuf:"varint,27,opt,name=linked_clone,json=linkedClone,proto3" json:"linked_clone,omitempty"`
@@ -1929,7 +1929,7 @@ type VirtualMachine struct {
 	Hardware *Hardware `protobuf:"bytes,34,opt,name=hardware,proto3" json:"hardware,omitempty"`
 	// Names of the Proxmox settings that take effect at the next start (memory, net0).
 	Pending []string `protobuf:"bytes,35,rep,name=pending,proto3" json:"pending,omitempty"`
-	// All that a migration takes along or stops at; empty from older agents.
+	// All drives that a migration moves, or that prevent a migration; empty from older agents.
 	Drives []*Drive `protobuf:"bytes,100,rep,name=drives,proto3" json:"drives,omitempty"`
 	// Its replication jobs.
 	Replications []*Replication `protobuf:"bytes,101,rep,name=replications,proto3" json:"replications,omitempty"`
@@ -2361,12 +2361,12 @@ func (x *TemplateDisk) GetOtherSlots() []string {
 	return nil
 }
 
-// GuestLook is the result of a check inside a guest.
+// GuestLook is the result of a probe inside a guest.
 type GuestLook struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The VM that was checked.
+	// The VM that was probed.
 	Identity *Identity `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
-	// When it was checked.
+	// When it was probed.
 	At *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
 	// Whether SSH answered with the known host key. If not, the reason says refused, auth, host key or timeout.
 	Ssh *Fact `protobuf:"bytes,3,opt,name=ssh,proto3" json:"ssh,omitempty"`
@@ -2654,20 +2654,20 @@ func (x *Mount) GetMounted() bool {
 	return false
 }
 
-// K3sLook is the state of k3s in one guest.
+// K3sLook is the result of a probe of k3s in one guest.
 type K3SLook struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether k3s could be checked.
+	// Whether k3s could be probed.
 	Looked *Fact `protobuf:"bytes,1,opt,name=looked,proto3" json:"looked,omitempty"`
 	// The version of the installed binary (v1.35.0+k3s1); empty when there is none.
 	Version string `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
 	// Whether the server unit is active.
 	ServerActive *Fact `protobuf:"bytes,3,opt,name=server_active,json=serverActive,proto3" json:"server_active,omitempty"`
-	// Whether the agent unit is active.
+	// Whether the worker's unit is active.
 	AgentActive *Fact `protobuf:"bytes,4,opt,name=agent_active,json=agentActive,proto3" json:"agent_active,omitempty"`
 	// Whether the guest has data of a k3s server (an etcd or SQLite database).
 	ServerData *Fact `protobuf:"bytes,5,opt,name=server_data,json=serverData,proto3" json:"server_data,omitempty"`
-	// Whether the guest has data of a k3s agent.
+	// Whether the guest has data of a k3s agent (worker).
 	AgentData *Fact `protobuf:"bytes,6,opt,name=agent_data,json=agentData,proto3" json:"agent_data,omitempty"`
 	// The Nodes from the API on this server; unset when it was not asked.
 	Nodes *NodesView `protobuf:"bytes,7,opt,name=nodes,proto3" json:"nodes,omitempty"`
@@ -2684,12 +2684,12 @@ type K3SLook struct {
 	Manifests *ManifestsView `protobuf:"bytes,80,opt,name=manifests,proto3" json:"manifests,omitempty"`
 	// Identifies the token with which k3s starts here, as EtcdView.token_id does; empty when not known.
 	TokenId string `protobuf:"bytes,50,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
-	// Whether this server reaches the cluster's API at the shared address; unset when it was not asked. It is never yes
-	// on the server that holds the address, because that connection does not cross the network.
+	// Whether this server reaches the cluster's API at the virtual IP; unset when it was not asked. It is never yes
+	// on the server that has the virtual IP, because that connection does not cross the network.
 	VipAnswers *Fact `protobuf:"bytes,81,opt,name=vip_answers,json=vipAnswers,proto3" json:"vip_answers,omitempty"`
-	// Whether this server has the shared address on an interface.
+	// Whether this server has the virtual IP on an interface.
 	HoldsVip bool `protobuf:"varint,82,opt,name=holds_vip,json=holdsVip,proto3" json:"holds_vip,omitempty"`
-	// Whether k3s last ended because etcd's log on this disk is shorter than the cluster knows it to be.
+	// Whether k3s last exited because etcd's log on this disk is shorter than the cluster knows it to be.
 	EtcdLogLost bool `protobuf:"varint,83,opt,name=etcd_log_lost,json=etcdLogLost,proto3" json:"etcd_log_lost,omitempty"`
 	// The disk of this server's etcd member, as last measured, so also while k3s is down. Unset if that was over an hour
 	// ago or never, and from older agents.

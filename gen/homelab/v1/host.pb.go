@@ -199,7 +199,7 @@ const (
 	HostState_HOST_STATE_UNSPECIFIED HostState = 0
 	// Its agent answers and its Proxmox works.
 	HostState_HOST_STATE_ONLINE HostState = 1
-	// Nothing answers at its address.
+	// The host is unreachable: nothing answers at its address.
 	HostState_HOST_STATE_SILENT HostState = 2
 	// The host answers, but its agent does not.
 	HostState_HOST_STATE_AGENT_GONE HostState = 3
@@ -1645,7 +1645,7 @@ type Observation struct {
 	Steps []*StepInFlight `protobuf:"bytes,28,rep,name=steps,proto3" json:"steps,omitempty"`
 	// Complete image files.
 	Images []*ImageCopy `protobuf:"bytes,29,rep,name=images,proto3" json:"images,omitempty"`
-	// Results of the checks inside the guests that the controller asked for.
+	// Results of the guest probes that the controller asked for.
 	Looks []*GuestLook `protobuf:"bytes,30,rep,name=looks,proto3" json:"looks,omitempty"`
 	// Whether the driver works. If not, the reason holds its last failure.
 	Driver *Fact `protobuf:"bytes,31,opt,name=driver,proto3" json:"driver,omitempty"`
@@ -1670,9 +1670,9 @@ type Observation struct {
 	TakesSshSettings bool `protobuf:"varint,50,opt,name=takes_ssh_settings,json=takesSshSettings,proto3" json:"takes_ssh_settings,omitempty"`
 	// Whether the agent can write and read manifests of several MiB. Older agents take 1 MiB each, and read 4 MiB in all.
 	TakesLargeManifests bool `protobuf:"varint,90,opt,name=takes_large_manifests,json=takesLargeManifests,proto3" json:"takes_large_manifests,omitempty"`
-	// Whether the agent can keep the system disk of a guest that is destroyed. Older agents destroy it.
+	// Whether the agent can retain the system disk of a guest that is destroyed. Older agents destroy the disk.
 	KeepsDisks bool `protobuf:"varint,40,opt,name=keeps_disks,json=keepsDisks,proto3" json:"keeps_disks,omitempty"`
-	// Whether the agent can move a detached disk (unused0) to a holder VM.
+	// Whether the agent can move a detached disk (unused0) to a placeholder VM.
 	MovesUnusedDisks bool `protobuf:"varint,41,opt,name=moves_unused_disks,json=movesUnusedDisks,proto3" json:"moves_unused_disks,omitempty"`
 	// The host's processor; unset when not known.
 	Processor *Processor `protobuf:"bytes,42,opt,name=processor,proto3" json:"processor,omitempty"`
@@ -1693,9 +1693,9 @@ type Observation struct {
 	PoolsKnown *Fact `protobuf:"bytes,381,opt,name=pools_known,json=poolsKnown,proto3" json:"pools_known,omitempty"`
 	// The guests for which the agent has written user-data, and still has the private host key: FLEET_GUEST_GENERATION.
 	HostKeys []string `protobuf:"bytes,102,rep,name=host_keys,json=hostKeys,proto3" json:"host_keys,omitempty"`
-	// Whether the agent knows ACTION_SWEEP, and frees a kept disk before its time when a person asks for that.
+	// Whether the agent knows ACTION_SWEEP, and frees a retained disk before it expires when a person asks for that.
 	Sweeps bool `protobuf:"varint,103,opt,name=sweeps,proto3" json:"sweeps,omitempty"`
-	// Whether the agent takes older copies of guests back, and renames the VMs that keep disks.
+	// Whether the agent reclaims older copies of guests, and renames placeholder VMs.
 	TakesBack bool `protobuf:"varint,104,opt,name=takes_back,json=takesBack,proto3" json:"takes_back,omitempty"`
 	// The k3s releases that the agent keeps for its guests. Unset from an older agent, which fetches none.
 	K3SCache *K3SCache `protobuf:"bytes,130,opt,name=k3s_cache,json=k3sCache,proto3" json:"k3s_cache,omitempty"`
@@ -2393,7 +2393,7 @@ type HostStatus struct {
 	Version string `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	// Why the host has this state; empty for online.
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The latest observation, without its looks; unset when there is none.
+	// The latest observation, without its guest probes; unset when there is none.
 	Observation *Observation `protobuf:"bytes,7,opt,name=observation,proto3" json:"observation,omitempty"`
 	// The difference between the host's clock and the controller's, in milliseconds.
 	ClockOffsetMs int64 `protobuf:"varint,8,opt,name=clock_offset_ms,json=clockOffsetMs,proto3" json:"clock_offset_ms,omitempty"`
@@ -2402,9 +2402,9 @@ type HostStatus struct {
 	// The drain that keeps its guests off; unset when it is not drained.
 	Drained *HostDrain `protobuf:"bytes,10,opt,name=drained,proto3" json:"drained,omitempty"`
 	// How fast the used space of its storages grows, in bytes a day, by storage. A storage that does not grow, or that
-	// was not watched for long enough, is left out.
+	// was not watched for long enough, is omitted.
 	StorageGrowth map[string]int64 `protobuf:"bytes,11,rep,name=storage_growth,json=storageGrowth,proto3" json:"storage_growth,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// Whether Proxmox's web interface answers although the host is silent. A firewall then closes the agent's port.
+	// Whether Proxmox's web interface answers although the host counts as unreachable. A firewall then blocks the agent's port.
 	WebAnswers bool `protobuf:"varint,12,opt,name=web_answers,json=webAnswers,proto3" json:"web_answers,omitempty"`
 	// Whether the certificate of its agent is revoked.
 	Removed bool `protobuf:"varint,13,opt,name=removed,proto3" json:"removed,omitempty"`

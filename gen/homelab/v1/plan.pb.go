@@ -62,17 +62,17 @@ const (
 	Action_ACTION_LEAVE Action = 14
 	// Remove k3s and its data from the guest with k3s's own uninstall script.
 	Action_ACTION_CLEAN Action = 15
-	// Move the data disks to the guest's holder VM, and check that they are there.
+	// Move the data disks to the guest's placeholder VM, and check that they are there.
 	Action_ACTION_DETACH Action = 16
 	// Destroy the VM, and check that its volumes are gone.
 	Action_ACTION_DESTROY Action = 17
-	// Move the data disks back from the holder VM, check that they are there, and remove the empty holder.
+	// Move the data disks back from the placeholder VM, check that they are there, and remove the empty placeholder VM.
 	Action_ACTION_ATTACH Action = 18
 	// Reset the VM, like its reset button.
 	Action_ACTION_RESET Action = 19
 	// Resume a paused VM.
 	Action_ACTION_RESUME Action = 20
-	// Watch the guest for a while. It must keep running and, as a member, stay Ready and a voter.
+	// Watch the guest for a while. It must keep running and, if it is a node, stay Ready and a voter.
 	Action_ACTION_SOAK Action = 21
 	// Adopt a VM that was created elsewhere: write the mark into its description.
 	Action_ACTION_ADOPT Action = 22
@@ -82,13 +82,13 @@ const (
 	Action_ACTION_PRUNE Action = 24
 	// Change settings of the VM. Settings that Proxmox cannot change in a running VM take effect at its next start.
 	Action_ACTION_CHANGE Action = 25
-	// Let new pods onto the guest's Node again, through a healthy server.
+	// Make the guest's Node schedulable again, through a healthy server.
 	Action_ACTION_UNCORDON Action = 26
-	// Free an earlier system disk of a guest that was kept until now, with the VM that holds it.
+	// Free a retained system disk of a guest, with its placeholder VM.
 	Action_ACTION_FREE Action = 27
 	// Migrate the VM to another host of the same PVE cluster.
 	Action_ACTION_MIGRATE Action = 28
-	// Bring k3s in a member to the wanted version and settings, and wait until the member is well again.
+	// Bring k3s on a node to the wanted version and settings, and wait until the node is healthy again.
 	Action_ACTION_UPDATE Action = 29
 	// Set labels and taints of the guest's Node through a healthy server.
 	Action_ACTION_LABEL Action = 30
@@ -96,12 +96,12 @@ const (
 	Action_ACTION_RESTORE Action = 31
 	// Restart k3s in the guest.
 	Action_ACTION_RESTART Action = 32
-	// Check, before any member gets another version of k3s, that the member's host has the files of that version, and its
-	// guest the space. It changes nothing.
+	// Check, before any node gets another version of k3s, that the node's host has the files of that version, and that its
+	// guest has the space. It changes nothing.
 	Action_ACTION_CHECK Action = 60
 	// Drop etcd's history, and shrink the database of the guest's etcd member to what is in use.
 	Action_ACTION_DEFRAG Action = 90
-	// End etcd's alarm NOSPACE through the guest, if all members that answer have room.
+	// Clear etcd's alarm NOSPACE through the guest, if all etcd members that answer have room.
 	Action_ACTION_DISARM Action = 91
 	// Write the guest's cloud-init snippet on the host that has its VM. With a target: remove it from this host, which the
 	// VM has left.
@@ -128,8 +128,8 @@ const (
 	Action_ACTION_HOST_INSTALL Action = 224
 	// Begin the host's reboot, unless it has booted since the step's boot_id. The step ends before the host goes down.
 	Action_ACTION_REBOOT Action = 225
-	// Wait until the workloads whose pods ended on the guest's Node are as Ready as before. The controller does that itself,
-	// so no agent is sent this.
+	// Wait until the workloads whose pods were terminated on the guest's Node have as many Ready pods as before. The controller
+	// does that itself, so no agent is sent this.
 	Action_ACTION_AWAIT Action = 260
 	// Delete the password Secret of the guest's Node, unless it matches RunRequest.node_password. The controller sends this as
 	// part of a join, so no plan has it.
@@ -430,7 +430,7 @@ type DecisionKind int32
 const (
 	// Not set: a bug.
 	DecisionKind_DECISION_KIND_UNSPECIFIED DecisionKind = 0
-	// Its leading action says it all.
+	// Decision.action alone describes the decision.
 	DecisionKind_DECISION_KIND_ACTION DecisionKind = 1
 	// Its VM is destroyed and created again.
 	DecisionKind_DECISION_KIND_RECREATE DecisionKind = 2
@@ -440,9 +440,9 @@ const (
 	DecisionKind_DECISION_KIND_UNDO DecisionKind = 4
 	// It gets another name.
 	DecisionKind_DECISION_KIND_RENAME DecisionKind = 5
-	// The access to its VM is repaired.
+	// Its VM is reclaimed: the access to the VM is repaired.
 	DecisionKind_DECISION_KIND_TAKE_BACK DecisionKind = 6
-	// It leaves the cluster, and joins as a new member.
+	// It leaves the cluster, and joins as a new node.
 	DecisionKind_DECISION_KIND_REJOIN DecisionKind = 7
 	// Its VM is stopped and started.
 	DecisionKind_DECISION_KIND_RESTART DecisionKind = 8
@@ -576,14 +576,14 @@ func (x *Change) GetCost() ChangeCost {
 	return ChangeCost_CHANGE_COST_UNSPECIFIED
 }
 
-// KeptDisk is a system disk that its guest no longer uses. A VM of its own keeps it for a while.
+// KeptDisk is a retained disk: a system disk that its guest no longer uses. Its own placeholder VM holds it for a while.
 type KeptDisk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The guest whose disk it was.
 	Guest string `protobuf:"bytes,1,opt,name=guest,proto3" json:"guest,omitempty"`
 	// The host.
 	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
-	// The VM that keeps it.
+	// The VMID of the placeholder VM.
 	Vmid int32 `protobuf:"varint,3,opt,name=vmid,proto3" json:"vmid,omitempty"`
 	// The slot that it has there, and had in the guest's VM.
 	Slot string `protobuf:"bytes,4,opt,name=slot,proto3" json:"slot,omitempty"`
@@ -595,7 +595,7 @@ type KeptDisk struct {
 	Until *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=until,proto3" json:"until,omitempty"`
 	// Whether the guest lacks the disk, so that the VM must stay. Unset in a step, and from older controllers.
 	Needed bool `protobuf:"varint,8,opt,name=needed,proto3" json:"needed,omitempty"`
-	// How to get the disk or its files back, the best first. Only in a status, and empty from older controllers.
+	// The next steps that restore the disk or its files, the best first. Only in a status, and empty from older controllers.
 	WaysOut []*WayOut `protobuf:"bytes,300,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
 	// The claims of the existing persistent volumes that have files on the disk, by the volume's name.
 	Claims map[string]string `protobuf:"bytes,780,rep,name=claims,proto3" json:"claims,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -749,10 +749,10 @@ type Step struct {
 	// Whether it destroys something that cannot be recovered. hlctl shows and counts such steps, and asks for
 	// confirmation.
 	Destroys bool `protobuf:"varint,12,opt,name=destroys,proto3" json:"destroys,omitempty"`
-	// The VMID of the holder VM of the guest's data disks; for detach and attach. 0 when there is none. With kept: of
-	// the VM that keeps the system disk.
+	// The VMID of the placeholder VM of the guest's data disks; for detach and attach. 0 when there is none. If kept is set: the
+	// VMID of the placeholder VM of the retained system disk.
 	HolderVmid int32 `protobuf:"varint,13,opt,name=holder_vmid,json=holderVmid,proto3" json:"holder_vmid,omitempty"`
-	// The holder VM's uuid; empty when the holder does not exist yet.
+	// The placeholder VM's uuid; empty when that VM does not exist yet.
 	HolderUuid string `protobuf:"bytes,14,opt,name=holder_uuid,json=holderUuid,proto3" json:"holder_uuid,omitempty"`
 	// The id of the etcd member to remove, in hex; for leave. Empty when there is none.
 	MemberId string `protobuf:"bytes,15,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
@@ -785,12 +785,12 @@ type Step struct {
 	// Whether the VM only restarts, and is not destroyed afterwards; for drain, stop and detach. For migrate: whether the
 	// VM was stopped for it.
 	Restarts bool `protobuf:"varint,27,opt,name=restarts,proto3" json:"restarts,omitempty"`
-	// The system disk that is kept when the VM is destroyed; for save and destroy. For detach, attach and free: the disk
-	// that is put away, brought back or freed.
+	// The system disk that is retained when the VM is destroyed; for save and destroy. For detach, attach and free: the disk
+	// that is retained, restored or freed.
 	Kept *KeptDisk `protobuf:"bytes,28,opt,name=kept,proto3" json:"kept,omitempty"`
 	// The host that the guest moves to; for migrate. For snippet: the host that it has moved to.
 	Target string `protobuf:"bytes,29,opt,name=target,proto3" json:"target,omitempty"`
-	// The guest's earlier name; for adopt of a guest that is renamed. With holder_vmid, that VM is renamed.
+	// The guest's earlier name; for adopt of a guest that is renamed. With holder_vmid, that placeholder VM is renamed.
 	Was string `protobuf:"bytes,30,opt,name=was,proto3" json:"was,omitempty"`
 	// What the step destroys; for destroy, free and prune of a template. For save: what the destroy after it destroys.
 	// Unset from older controllers.
@@ -817,7 +817,7 @@ type Step struct {
 	SweptSnippets []string `protobuf:"bytes,103,rep,name=swept_snippets,json=sweptSnippets,proto3" json:"swept_snippets,omitempty"`
 	// See swept_snippets.
 	SweptKeys []string `protobuf:"bytes,104,rep,name=swept_keys,json=sweptKeys,proto3" json:"swept_keys,omitempty"`
-	// Whether the VM is ours already, and only the access to it or its record is repaired; for adopt.
+	// Whether the VM is reclaimed: it is ours already, and only the access to it or its record is repaired; for adopt.
 	TakesBack bool `protobuf:"varint,105,opt,name=takes_back,json=takesBack,proto3" json:"takes_back,omitempty"`
 	// Whether the VM moves without its cloud-init drive, and gets a new one on the target; for migrate.
 	EjectsCloudInit bool `protobuf:"varint,150,opt,name=ejects_cloud_init,json=ejectsCloudInit,proto3" json:"ejects_cloud_init,omitempty"`
@@ -833,7 +833,7 @@ type Step struct {
 	Packages *Packages `protobuf:"bytes,220,opt,name=packages,proto3" json:"packages,omitempty"`
 	// The boot that the step ends; for reboot.
 	BootId string `protobuf:"bytes,221,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
-	// Whether the step is left out if the guest needs no reboot after its install.
+	// Whether the step is skipped if the guest needs no reboot after its install.
 	IfRebootNeeded bool `protobuf:"varint,222,opt,name=if_reboot_needed,json=ifRebootNeeded,proto3" json:"if_reboot_needed,omitempty"`
 	// Whether it is refused if pods stay on a Node that is Ready, although the guest only restarts; for drain. For a stop
 	// with a node: whether it is refused if a budget would keep pods there.
@@ -842,12 +842,13 @@ type Step struct {
 	PausesCluster bool `protobuf:"varint,224,opt,name=pauses_cluster,json=pausesCluster,proto3" json:"pauses_cluster,omitempty"`
 	// The Proxmox cluster whose hosts all get the change; for allow. Empty for a host that is in none.
 	PveCluster string `protobuf:"bytes,230,opt,name=pve_cluster,json=pveCluster,proto3" json:"pve_cluster,omitempty"`
-	// The Node whose pods end; for drain, and for a stop that no drain precedes. For await: where they have ended.
+	// The Node whose pods are terminated; for drain, and for a stop that no drain precedes. For await: where they were terminated.
 	Node string `protobuf:"bytes,260,opt,name=node,proto3" json:"node,omitempty"`
 	// Whether the workloads on that Node are recorded first, and their replicas leave one after the other. A repair does
 	// without that.
 	GuardsWorkloads bool `protobuf:"varint,261,opt,name=guards_workloads,json=guardsWorkloads,proto3" json:"guards_workloads,omitempty"`
-	// Whether the step first waits for workloads that an earlier run has moved, and that are not back.
+	// Whether the step first runs the health check between nodes: it waits for workloads that an earlier run has moved, and that
+	// have not recovered.
 	Gated bool `protobuf:"varint,262,opt,name=gated,proto3" json:"gated,omitempty"`
 	// The result of the safety check in the plan, for a step that drains a Node or stops a VM, a k3s or a host.
 	// If it is missing, the step accepts no risk.
@@ -1413,13 +1414,13 @@ type Note struct {
 	Guest string `protobuf:"bytes,2,opt,name=guest,proto3" json:"guest,omitempty"`
 	// The host; empty when the note is about the cluster.
 	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
-	// The reason, with the ways out in words.
+	// The reason, with the fixes in words.
 	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
 	// When the wait ends; for NOTE_KIND_WAITING.
 	Until *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=until,proto3" json:"until,omitempty"`
 	// The reason as a value.
 	Cause Cause `protobuf:"varint,6,opt,name=cause,proto3,enum=homelab.v1.Cause" json:"cause,omitempty"`
-	// The ways out that the text names, in its order. Empty from older controllers.
+	// The fixes that the text names, in its order. Empty from older controllers.
 	WaysOut       []*WayOut `protobuf:"bytes,7,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1718,13 +1719,13 @@ type Plan struct {
 	// What the controller does after this plan, under the same confirmation. The digest covers it. It is unset when
 	// nothing follows, and when the request does not set all_parts.
 	Next *NextPart `protobuf:"bytes,7,opt,name=next,proto3" json:"next,omitempty"`
-	// What is chosen now for keys that a short Spec leaves open. The digest covers the values.
+	// The values that this plan assigns automatically to keys that a short Spec leaves open. The digest covers the values.
 	Choices []*Choice `protobuf:"bytes,140,rep,name=choices,proto3" json:"choices,omitempty"`
 	// The name of the plan's Spec, if the fleet has others; otherwise empty.
 	Spec string `protobuf:"bytes,180,opt,name=spec,proto3" json:"spec,omitempty"`
 	// One for each guest that has steps, in the order of the steps. Empty from older controllers.
 	Decisions []*Decision `protobuf:"bytes,8,rep,name=decisions,proto3" json:"decisions,omitempty"`
-	// What this part of an update or a reboot is about; empty for other plans, and if it is the only part.
+	// What this phase of an update or a reboot is about; empty for other plans, and if it is the only phase.
 	Title string `protobuf:"bytes,220,opt,name=title,proto3" json:"title,omitempty"`
 	// What each of its drains costs, as far as that could be read. Warnings sum it up. The digest does not cover it.
 	Impacts []*Impact `protobuf:"bytes,260,rep,name=impacts,proto3" json:"impacts,omitempty"`
@@ -1862,7 +1863,7 @@ func (x *Plan) GetPreliminary() bool {
 	return false
 }
 
-// Choice is the value for a key that a short Spec leaves open.
+// Choice is the automatically assigned value for a key that a short Spec leaves open.
 type Choice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The section of the Spec: guests, hosts, networks, images or k3s. Empty for a key at its top.
@@ -1873,7 +1874,7 @@ type Choice struct {
 	Key string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	// The value, for people.
 	Value string `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
-	// Why it was chosen; empty for a default or an only candidate.
+	// Why this value was assigned; empty for a default or an only candidate.
 	Reason        string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1944,22 +1945,22 @@ func (x *Choice) GetReason() string {
 	return ""
 }
 
-// NextPart is the second part of a goal. It can be planned exactly only when the first part is done. The controller
+// NextPart is the second phase of a goal. It can be planned exactly only when the first phase is done. The controller
 // does not start it if it would destroy or interrupt more than this message names.
 type NextPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The steps that are expected. For a restore or a new cluster, it omits members that are only created, started and
-	// joined. Its by_name must be confirmed together with that of the first part.
+	// The steps that are expected. For a restore or a new cluster, it omits nodes that are only created, started and
+	// joined. Its by_name must be confirmed together with that of the first phase.
 	Preview *Plan `protobuf:"bytes,1,opt,name=preview,proto3" json:"preview,omitempty"`
-	// Outdated guests that are recreated. Their steps depend on the result of the first part, so the preview lacks them.
+	// Outdated guests that are recreated. Their steps depend on the result of the first phase, so the preview lacks them.
 	// They may lose only their system disks.
 	Recreates []string `protobuf:"bytes,2,rep,name=recreates,proto3" json:"recreates,omitempty"`
-	// Guests with the policy repair that the plan tries to repair. Further parts follow only while one of them stays
-	// unhealthy. They may restart its k3s and reset it, and last recreate it if the preview shows that.
+	// Guests with the policy repair that the plan tries to repair. Further phases follow only while one of these guests stays
+	// unhealthy. Those phases may restart its k3s and reset it, and last recreate it if the preview shows that.
 	Repairs []string `protobuf:"bytes,3,rep,name=repairs,proto3" json:"repairs,omitempty"`
-	// The other Specs for which the same operation on a host follows, one part each. The preview has their steps.
+	// The other Specs for which the same operation on a host follows, one phase each. The preview has their steps.
 	Specs []string `protobuf:"bytes,4,rep,name=specs,proto3" json:"specs,omitempty"`
-	// The later parts of an update or a reboot, except those that only bring guests back. The preview has their steps too.
+	// The later phases of an update or a reboot, except those that only bring guests back. The preview has their steps too.
 	Parts         []*Plan `protobuf:"bytes,220,rep,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

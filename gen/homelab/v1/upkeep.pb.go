@@ -59,7 +59,7 @@ type Packages struct {
 	RunningKernel string `protobuf:"bytes,341,opt,name=running_kernel,json=runningKernel,proto3" json:"running_kernel,omitempty"`
 	// The kernel that boots next; empty if that is the running one, and from older agents.
 	NextKernel string `protobuf:"bytes,342,opt,name=next_kernel,json=nextKernel,proto3" json:"next_kernel,omitempty"`
-	// Why the machine must not boot its next kernel, with the way out, in one line; empty if nothing is known against that.
+	// Why the machine must not boot its next kernel, with the fix, in one line; empty if no obstacle is known.
 	BootObstacle string `protobuf:"bytes,410,opt,name=boot_obstacle,json=bootObstacle,proto3" json:"boot_obstacle,omitempty"`
 	// Those of pve-manager and base-files that are installed, and that no repository offers.
 	NotOffered []string `protobuf:"bytes,411,rep,name=not_offered,json=notOffered,proto3" json:"not_offered,omitempty"`
@@ -238,7 +238,7 @@ func (x *Packages) GetLockedBy() string {
 // Maintenance is the outcome of the last update or reboot of a guest or a host.
 type Maintenance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of installing, installed, rebooting, done and failed; empty if it was only left out.
+	// One of installing, installed, rebooting, done and failed; empty if the machine was only skipped.
 	State string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
 	// The run that changed the machine last.
 	Run int64 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"`
@@ -248,11 +248,11 @@ type Maintenance struct {
 	DueBy *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=due_by,json=dueBy,proto3" json:"due_by,omitempty"`
 	// Whether it is a host that is not back, although that time has passed.
 	Overdue bool `protobuf:"varint,5,opt,name=overdue,proto3" json:"overdue,omitempty"`
-	// What no other machine gets because of its failure, in words; empty for nothing.
+	// The package versions that its failure blocks on other machines, in words; empty for none.
 	Held string `protobuf:"bytes,6,opt,name=held,proto3" json:"held,omitempty"`
-	// Why the last update left it out; empty if it did not.
+	// Why the last update skipped the machine; empty if it did not.
 	LeftOut string `protobuf:"bytes,7,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
-	// How many windows have left it out since it was last up to date.
+	// How many windows have skipped the machine since it was last up to date.
 	MissedWindows int32 `protobuf:"varint,8,opt,name=missed_windows,json=missedWindows,proto3" json:"missed_windows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -359,7 +359,7 @@ type HostInspection struct {
 	MissingModules []string `protobuf:"bytes,5,rep,name=missing_modules,json=missingModules,proto3" json:"missing_modules,omitempty"`
 	// Its running containers.
 	Containers []*Container `protobuf:"bytes,6,rep,name=containers,proto3" json:"containers,omitempty"`
-	// What a reboot would interrupt now, with the way out: a backup, an unfinished installation of packages, or a program
+	// What a reboot would interrupt now, with the fix: a backup, an unfinished installation of packages, or a program
 	// that blocks a shutdown. Empty when there is nothing. The step reboot is refused with this text.
 	Busy string `protobuf:"bytes,7,opt,name=busy,proto3" json:"busy,omitempty"`
 	// Whether busy is about a program that holds dpkg's lock. A run waits for that program. False from older agents.

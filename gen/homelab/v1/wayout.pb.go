@@ -22,7 +22,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// WayKind is what a way out asks a person to do.
+// WayKind is what a fix asks a person to do.
 type WayKind int32
 
 const (
@@ -87,8 +87,8 @@ func (WayKind) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_v1_wayout_proto_rawDescGZIP(), []int{0}
 }
 
-// WayOut is something that a person can do about a problem or a refusal. The status of a failed call has one
-// as a detail for each way out that its message words.
+// WayOut is a fix, or next step: something that a person can do about a problem or a refusal. The status of a failed call
+// has a WayOut as a detail for each fix that its message describes.
 type WayOut struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The kind.

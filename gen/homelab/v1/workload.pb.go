@@ -23,19 +23,19 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Recovery says how far a workload is after an outage.
+// Recovery says how far a workload has recovered after an outage.
 type Recovery int32
 
 const (
 	// Not set: a bug.
 	Recovery_RECOVERY_UNSPECIFIED Recovery = 0
-	// It is as Ready as before, or was scaled down or deleted.
+	// It has as many Ready pods as before, or was scaled down or deleted.
 	Recovery_RECOVERY_BACK Recovery = 1
-	// A pod is on its way, and Kubernetes reports no error for it.
+	// A pod is starting, and Kubernetes reports no error for it.
 	Recovery_RECOVERY_STARTING Recovery = 2
 	// Its missing pods crash, or cannot be created, scheduled or started.
 	Recovery_RECOVERY_FAILING Recovery = 3
-	// Its missing pods have no Node, while a Node of the outage still takes none.
+	// Its missing pods have no Node, while a Node of the outage is still unschedulable.
 	Recovery_RECOVERY_NEEDS_NODE Recovery = 4
 )
 
@@ -92,9 +92,9 @@ const (
 	DownCause_DOWN_CAUSE_UNSPECIFIED DownCause = 0
 	// A volume binds its pods to the Node.
 	DownCause_DOWN_CAUSE_LOCAL_VOLUME DownCause = 1
-	// No other Node is open to its pods.
+	// Its pods cannot be scheduled on any other Node.
 	DownCause_DOWN_CAUSE_NO_OTHER_NODE DownCause = 2
-	// It has one Ready pod, whose successor needs time to start.
+	// It has one Ready pod, whose replacement pod needs time to start.
 	DownCause_DOWN_CAUSE_ONE_REPLICA DownCause = 3
 	// Its local volume is removed, so its pod cannot start again.
 	DownCause_DOWN_CAUSE_LOST_VOLUME DownCause = 4
@@ -245,9 +245,9 @@ type WorkloadState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The workload.
 	Workload *Workload `protobuf:"bytes,1,opt,name=workload,proto3" json:"workload,omitempty"`
-	// How far it is.
+	// How far it has recovered.
 	Recovery Recovery `protobuf:"varint,2,opt,name=recovery,proto3,enum=homelab.v1.Recovery" json:"recovery,omitempty"`
-	// What is missing, with Kubernetes' reason, in one line; empty if it is back.
+	// What is missing, with Kubernetes' reason, in one line; empty if the workload has recovered.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Whether a person has said that changes go on without it. Only a status sets it.
 	Excused bool `protobuf:"varint,4,opt,name=excused,proto3" json:"excused,omitempty"`
@@ -322,12 +322,12 @@ func (x *WorkloadState) GetOnlyNode() string {
 	return ""
 }
 
-// Outage is a set of Nodes whose pods end at the same time.
+// Outage is a set of Nodes whose pods are terminated at the same time.
 type Outage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The Nodes.
 	Nodes []string `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// Whether they are drained. Otherwise their pods end with the VMs.
+	// Whether they are drained. Otherwise their pods stop with the VMs.
 	Drained bool `protobuf:"varint,2,opt,name=drained,proto3" json:"drained,omitempty"`
 	// Whether the drain starts replacement pods first, where that is safe. An older controller does not set it.
 	Surges bool `protobuf:"varint,3,opt,name=surges,proto3" json:"surges,omitempty"`
@@ -475,7 +475,7 @@ type ClosedBudget struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The pods that it keeps there, named likewise.
 	Pods []string `protobuf:"bytes,2,rep,name=pods,proto3" json:"pods,omitempty"`
-	// Whether it opens when more pods are Ready, or an operator may lift it.
+	// Whether it will allow a disruption when more pods are Ready, or an operator may lift it.
 	MayOpen bool `protobuf:"varint,3,opt,name=may_open,json=mayOpen,proto3" json:"may_open,omitempty"`
 	// The Node.
 	Node          string `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`

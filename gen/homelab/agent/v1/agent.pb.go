@@ -89,14 +89,14 @@ func (CredentialsKind) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{0}
 }
 
-// LookRequest names one guest to check.
+// LookRequest names one guest to probe.
 type LookRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The guest: identity, addresses, user, host keys and node name.
 	Want *v1.GuestWant `protobuf:"bytes,1,opt,name=want,proto3" json:"want,omitempty"`
 	// Whether to ask k3s in the guest for Nodes and etcd members.
 	Cluster bool `protobuf:"varint,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	// The shared address at which a server tries the API; empty when there is none.
+	// The virtual IP at which a server tries the API; empty when there is none.
 	Vip string `protobuf:"bytes,3,opt,name=vip,proto3" json:"vip,omitempty"`
 	// The SHA-256 of the cluster's CA in hex, which identifies the API at that address; empty when not known.
 	CaHash string `protobuf:"bytes,4,opt,name=ca_hash,json=caHash,proto3" json:"ca_hash,omitempty"`
@@ -192,7 +192,7 @@ func (x *LookRequest) GetFindKubeVips() bool {
 // ObserveRequest asks for an observation.
 type ObserveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Guests to check. The response omits guests that do not run on this host.
+	// Guests to probe. The response omits guests that do not run on this host.
 	Looks []*LookRequest `protobuf:"bytes,1,rep,name=looks,proto3" json:"looks,omitempty"`
 	// Whether to ask QEMU and the guest agents now. Otherwise the response holds their latest answers.
 	Fresh bool `protobuf:"varint,2,opt,name=fresh,proto3" json:"fresh,omitempty"`
@@ -549,15 +549,15 @@ type RunRequest struct {
 	Through *v1.GuestWant `protobuf:"bytes,8,opt,name=through,proto3" json:"through,omitempty"`
 	// The guest's Node and etcd member; for drain and leave.
 	Member *v1.MemberRef `protobuf:"bytes,9,opt,name=member,proto3" json:"member,omitempty"`
-	// The holder VM of the guest's data disks; for detach and attach. When the step says kept: the VM that keeps the
-	// guest's system disk.
+	// The placeholder VM of the guest's data disks; for detach and attach. If Step.kept is set: the placeholder VM of the
+	// guest's retained system disk.
 	Holder *v1.Identity `protobuf:"bytes,10,opt,name=holder,proto3" json:"holder,omitempty"`
 	// Data disks to move; for detach and attach. For destroy: disks that must no longer be in the configuration.
 	DataDisks []*v1.Disk `protobuf:"bytes,11,rep,name=data_disks,json=dataDisks,proto3" json:"data_disks,omitempty"`
 	// Whether a person named the guest for its destruction. Then its snapshots, pending changes and unknown volumes are
 	// destroyed too. For destroy.
 	Named bool `protobuf:"varint,12,opt,name=named,proto3" json:"named,omitempty"`
-	// Whether the guest is deleted for good, so that it is removed from backup jobs and the like; for destroy.
+	// Whether the guest is deleted permanently, so that it is removed from backup jobs and the like; for destroy.
 	Purge bool `protobuf:"varint,13,opt,name=purge,proto3" json:"purge,omitempty"`
 	// How long the guest must stay healthy; for soak and update.
 	Soak *durationpb.Duration `protobuf:"bytes,14,opt,name=soak,proto3" json:"soak,omitempty"`
@@ -577,8 +577,8 @@ type RunRequest struct {
 	DisksStorage string `protobuf:"bytes,21,opt,name=disks_storage,json=disksStorage,proto3" json:"disks_storage,omitempty"`
 	// Where the VM goes; for migrate.
 	Destination *v1.Destination `protobuf:"bytes,22,opt,name=destination,proto3" json:"destination,omitempty"`
-	// The identity that the VM has until now; for adopt of a guest that is renamed, or is an older copy. With holder: the
-	// identity of that VM.
+	// The identity that the VM has until now; for adopt of a guest that is renamed, or is an older copy. If holder is set: the
+	// identity of that placeholder VM.
 	Renamed *v1.Identity `protobuf:"bytes,23,opt,name=renamed,proto3" json:"renamed,omitempty"`
 	// For snapshot: one that another host has, to be copied from there (image_peers); with only a name, the name that the
 	// new snapshot gets. For restore and the check before it: the snapshot;
@@ -610,14 +610,14 @@ type RunRequest struct {
 	Reinstalls bool `protobuf:"varint,50,opt,name=reinstalls,proto3" json:"reinstalls,omitempty"`
 	// For a template: the size of its disk, as in the driver's CreateTemplateRequest.
 	TemplateBytes int64 `protobuf:"varint,130,opt,name=template_bytes,json=templateBytes,proto3" json:"template_bytes,omitempty"`
-	// How much longer a wait may last for what is under way: a successor that starts, a budget that can open, a pod within
-	// its grace period; for drain. An older controller gives none.
+	// How much longer a wait may last for what is under way: a replacement pod that starts, a PodDisruptionBudget that may
+	// still allow a disruption, a pod within its grace period; for drain. An older controller gives none.
 	ExtraTime *durationpb.Duration `protobuf:"bytes,260,opt,name=extra_time,json=extraTime,proto3" json:"extra_time,omitempty"`
 	// The workloads whose replicas leave one after the other; for drain.
 	Workloads []*v1.Workload `protobuf:"bytes,261,rep,name=workloads,proto3" json:"workloads,omitempty"`
 	// The Nodes that are drained at the same time, with this one; set with workloads.
 	Outage *v1.Outage `protobuf:"bytes,262,opt,name=outage,proto3" json:"outage,omitempty"`
-	// How long a successor may fail before the drain is refused; set with workloads.
+	// How long a replacement pod may fail before the drain is refused; set with workloads.
 	WorkloadTimeout *durationpb.Duration `protobuf:"bytes,263,opt,name=workload_timeout,json=workloadTimeout,proto3" json:"workload_timeout,omitempty"`
 	// The Nodes that the same command drains later, and that evicted pods should avoid; for drain.
 	PendingNodes []string `protobuf:"bytes,580,rep,name=pending_nodes,json=pendingNodes,proto3" json:"pending_nodes,omitempty"`
@@ -1107,7 +1107,7 @@ type Learned struct {
 	Config []byte `protobuf:"bytes,8,opt,name=config,proto3" json:"config,omitempty"`
 	// The new snapshot; set by snapshot.
 	Snapshot *v1.Snapshot `protobuf:"bytes,9,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
-	// Data disks of the holder VM after the step; set by detach.
+	// Data disks of the placeholder VM after the step; set by detach.
 	Held []*v1.Disk `protobuf:"bytes,10,rep,name=held,proto3" json:"held,omitempty"`
 	// The login user of an adopted VM; empty when not known.
 	User string `protobuf:"bytes,11,opt,name=user,proto3" json:"user,omitempty"`
@@ -1115,7 +1115,7 @@ type Learned struct {
 	Image *v1.ImageCopy `protobuf:"bytes,12,opt,name=image,proto3" json:"image,omitempty"`
 	// SHA-256 of the ISO file in the guest's CD drive; set by create.
 	CdromSha256 string `protobuf:"bytes,13,opt,name=cdrom_sha256,json=cdromSha256,proto3" json:"cdrom_sha256,omitempty"`
-	// Whether the agent is one that refuses a blocked drain, and whose cordons the Node tells from others; set by drain.
+	// Whether this agent refuses a blocked drain, and marks its own cordons on the Node; set by drain.
 	DrainJudged bool `protobuf:"varint,80,opt,name=drain_judged,json=drainJudged,proto3" json:"drain_judged,omitempty"`
 	// Whether the guest has stayed healthy for the request's soak time; set by update.
 	Soaked bool `protobuf:"varint,50,opt,name=soaked,proto3" json:"soaked,omitempty"`
@@ -1732,8 +1732,8 @@ type CredentialsResponse struct {
 	At *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
 	// The Nodes from the API of an external server.
 	Nodes *v1.NodesView `protobuf:"bytes,3,opt,name=nodes,proto3" json:"nodes,omitempty"`
-	// With the join token: the token that this server wants from k3s agents, which is the same by default. Secret. Empty from
-	// an older agent or k3s.
+	// With the join token: the token that this server wants from workers, which is the same by default. Secret. Empty from
+	// an older host agent or k3s.
 	AgentToken []byte `protobuf:"bytes,490,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
 	// The version, the datastore and the installation of an external server. Unset from older agents.
 	K3S           *v1.K3SLook `protobuf:"bytes,510,opt,name=k3s,proto3" json:"k3s,omitempty"`
@@ -2748,7 +2748,7 @@ type KeepBackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The file; only in the first message, which has no data.
 	File *v1.BackupFile `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
-	// Where to store it; unset for the agent's state folder. Only in the first message.
+	// The backup destination; unset for the agent's state folder. Only in the first message.
 	Place *v1.BackupPlace `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"`
 	// How many of the newest backups stay, and for how many days the last one of the day; at least 1. Only in the
 	// first message.
@@ -2857,7 +2857,7 @@ func (*KeepBackupResponse) Descriptor() ([]byte, []int) {
 // ListBackupsRequest asks for backups of the fleet.
 type ListBackupsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The place; unset for the agent's state folder.
+	// The backup destination; unset for the agent's state folder.
 	Place         *v1.BackupPlace `protobuf:"bytes,1,opt,name=place,proto3" json:"place,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2951,7 +2951,7 @@ type GetBackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its file name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The place; unset for the agent's state folder.
+	// The backup destination; unset for the agent's state folder.
 	Place         *v1.BackupPlace `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

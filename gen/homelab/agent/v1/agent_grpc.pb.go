@@ -51,7 +51,7 @@ const (
 //
 // AgentService runs on every host. Only controllers can call it.
 type AgentServiceClient interface {
-	// Observe returns the state of the host, and checks the guests that the request names.
+	// Observe returns the state of the host, and probes the guests that the request names.
 	Observe(ctx context.Context, in *ObserveRequest, opts ...grpc.CallOption) (*ObserveResponse, error)
 	// Run runs one step. It is safe to repeat. When the caller disconnects, the step continues under its own deadline,
 	// unless it only waits (Event.only_waits). A call for a step that is running returns Busy. A call with an older
@@ -85,9 +85,9 @@ type AgentServiceClient interface {
 	// DeleteSnapshot deletes this host's copy of an etcd snapshot with its token. It succeeds if there is no such copy.
 	DeleteSnapshot(ctx context.Context, in *DeleteSnapshotRequest, opts ...grpc.CallOption) (*DeleteSnapshotResponse, error)
 	// KeepBackup stores a backup of the fleet, reads it back, and then deletes older backups of the same series. The
-	// agent has no key to open it. It returns Refused when this host is not set up for the place.
+	// agent has no key to open it. It returns Refused when this host is not set up for the destination.
 	KeepBackup(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[KeepBackupRequest, KeepBackupResponse], error)
-	// ListBackups lists the backups on this host, or in an off-site place.
+	// ListBackups lists the backups on this host, or at an off-site destination.
 	ListBackups(ctx context.Context, in *ListBackupsRequest, opts ...grpc.CallOption) (*ListBackupsResponse, error)
 	// GetBackup returns one backup.
 	GetBackup(ctx context.Context, in *GetBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetBackupResponse], error)
@@ -382,7 +382,7 @@ func (c *agentServiceClient) Handover(ctx context.Context, in *HandoverRequest, 
 //
 // AgentService runs on every host. Only controllers can call it.
 type AgentServiceServer interface {
-	// Observe returns the state of the host, and checks the guests that the request names.
+	// Observe returns the state of the host, and probes the guests that the request names.
 	Observe(context.Context, *ObserveRequest) (*ObserveResponse, error)
 	// Run runs one step. It is safe to repeat. When the caller disconnects, the step continues under its own deadline,
 	// unless it only waits (Event.only_waits). A call for a step that is running returns Busy. A call with an older
@@ -416,9 +416,9 @@ type AgentServiceServer interface {
 	// DeleteSnapshot deletes this host's copy of an etcd snapshot with its token. It succeeds if there is no such copy.
 	DeleteSnapshot(context.Context, *DeleteSnapshotRequest) (*DeleteSnapshotResponse, error)
 	// KeepBackup stores a backup of the fleet, reads it back, and then deletes older backups of the same series. The
-	// agent has no key to open it. It returns Refused when this host is not set up for the place.
+	// agent has no key to open it. It returns Refused when this host is not set up for the destination.
 	KeepBackup(grpc.ClientStreamingServer[KeepBackupRequest, KeepBackupResponse]) error
-	// ListBackups lists the backups on this host, or in an off-site place.
+	// ListBackups lists the backups on this host, or at an off-site destination.
 	ListBackups(context.Context, *ListBackupsRequest) (*ListBackupsResponse, error)
 	// GetBackup returns one backup.
 	GetBackup(*GetBackupRequest, grpc.ServerStreamingServer[GetBackupResponse]) error

@@ -34,7 +34,7 @@ const (
 	OperationKind_OPERATION_KIND_UNSPECIFIED OperationKind = 0
 	// Destroy the guest and create it again with the same VMID, MACs and uuid, even when it is healthy.
 	OperationKind_OPERATION_KIND_RECREATE OperationKind = 1
-	// Remove the guest from the cluster and destroy it for good. Its data disks stay in its holder VM.
+	// Remove the guest from the cluster and destroy it permanently. Its data disks stay in its placeholder VM.
 	OperationKind_OPERATION_KIND_DELETE OperationKind = 2
 	// Adopt the VM that has the guest's VMID on the guest's host, or the VM that the operation names.
 	OperationKind_OPERATION_KIND_ADOPT OperationKind = 3
@@ -52,7 +52,7 @@ const (
 	OperationKind_OPERATION_KIND_REJOIN OperationKind = 9
 	// Take an etcd snapshot and store it on a host.
 	OperationKind_OPERATION_KIND_SNAPSHOT OperationKind = 10
-	// Remove volumes without a VM that are provably ours, and empty holder VMs.
+	// Remove volumes without a VM that are provably ours, and empty placeholder VMs.
 	OperationKind_OPERATION_KIND_CLEAR_ORPHANS OperationKind = 11
 	// Download images to hosts. With newest, resolve their names again first.
 	OperationKind_OPERATION_KIND_FETCH_IMAGES OperationKind = 12
@@ -60,7 +60,7 @@ const (
 	OperationKind_OPERATION_KIND_PRUNE_IMAGES OperationKind = 13
 	// Recreate the guests that wait for a new system disk, one after another. With a guest: only that one.
 	OperationKind_OPERATION_KIND_RECREATE_OUTDATED OperationKind = 14
-	// Give the guest back the system disk that it had before it was recreated or deleted, and keep the present one.
+	// Restore the system disk that the guest had before it was recreated or deleted, and retain the present disk.
 	OperationKind_OPERATION_KIND_UNDO OperationKind = 15
 	// Bring the cluster to another version of k3s.
 	OperationKind_OPERATION_KIND_UPGRADE OperationKind = 16
@@ -71,15 +71,15 @@ const (
 	OperationKind_OPERATION_KIND_DRAIN OperationKind = 17
 	// Start what a drain stopped.
 	OperationKind_OPERATION_KIND_UNDRAIN OperationKind = 18
-	// Destroy all guests of the Spec. Their data disks stay in holder VMs, unless data_disks is set.
+	// Destroy all guests of the Spec. Their data disks stay in placeholder VMs, unless data_disks is set.
 	OperationKind_OPERATION_KIND_DESTROY OperationKind = 60
 	// Forget a cluster of which no server answers, and remove what is left of it from the guests.
 	OperationKind_OPERATION_KIND_FORGET_CLUSTER OperationKind = 61
-	// Shrink etcd's databases, and end the alarm NOSPACE.
+	// Shrink etcd's databases, and clear the alarm NOSPACE.
 	OperationKind_OPERATION_KIND_DEFRAG OperationKind = 90
-	// Like DESTROY with data_disks, but keep no system disk, and remove kept disks, templates, images and snippets too.
+	// Like DESTROY with data_disks, but retain no system disk, and remove retained disks, templates, images and snippets too.
 	OperationKind_OPERATION_KIND_DESTROY_ALL OperationKind = 100
-	// Destroy the VM with the given vmid that keeps an old system disk, or data disks.
+	// Destroy the placeholder VM with the given vmid, which has a retained system disk or data disks.
 	OperationKind_OPERATION_KIND_FREE OperationKind = 101
 	// Install the updates of guests and hosts, and reboot those that need it.
 	OperationKind_OPERATION_KIND_UPDATE OperationKind = 220
@@ -182,7 +182,7 @@ type Health int32
 const (
 	// Not set.
 	Health_HEALTH_UNSPECIFIED Health = 0
-	// The guest has booted and, as a member, is Ready.
+	// The guest has booted and, if it is a node, is Ready.
 	Health_HEALTH_HEALTHY Health = 1
 	// The guest is not ready yet.
 	Health_HEALTH_BOOTING Health = 2
@@ -241,7 +241,7 @@ func (Health) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{1}
 }
 
-// TrustState is how far a holder has moved from an old root to a new one.
+// TrustState is how far the user of a certificate has moved from an old root to a new one.
 type TrustState int32
 
 const (
@@ -302,7 +302,7 @@ func (TrustState) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{2}
 }
 
-// BackupPlaceKind is a kind of place for backups of the fleet.
+// BackupPlaceKind is a kind of destination for backups of the fleet.
 type BackupPlaceKind int32
 
 const (
@@ -385,7 +385,7 @@ type Operation struct {
 	Guests []string `protobuf:"bytes,7,rep,name=guests,proto3" json:"guests,omitempty"`
 	// The version or channel of k3s; for upgrade. Empty is that of the Spec.
 	K3SVersion string `protobuf:"bytes,8,opt,name=k3s_version,json=k3sVersion,proto3" json:"k3s_version,omitempty"`
-	// Whether the version may be an earlier one; for upgrade.
+	// Whether a downgrade is allowed; for upgrade.
 	Back bool `protobuf:"varint,9,opt,name=back,proto3" json:"back,omitempty"`
 	// The name of the snapshot; for restore. For snapshot: the name that the new one gets, or empty.
 	Snapshot string `protobuf:"bytes,20,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
@@ -399,7 +399,7 @@ type Operation struct {
 	All bool `protobuf:"varint,220,opt,name=all,proto3" json:"all,omitempty"`
 	// The guests and hosts; for update and reboot. For update, empty is all guests.
 	Names []string `protobuf:"bytes,221,rep,name=names,proto3" json:"names,omitempty"`
-	// The guests and hosts whose failed updates no longer keep other machines from the same versions; for update. For
+	// The guests and hosts whose failed updates no longer block the same package versions on other machines; for update. For
 	// restore, the servers outside the Spec that count as stopped.
 	Despite []string `protobuf:"bytes,340,rep,name=despite,proto3" json:"despite,omitempty"`
 	// Whether a restart powers the VMs off without a shutdown.
@@ -582,7 +582,7 @@ type PlanRequest struct {
 	NoRestart bool `protobuf:"varint,5,opt,name=no_restart,json=noRestart,proto3" json:"no_restart,omitempty"`
 	// Guests that can lose their disk or their place in the cluster although pods stay on their Nodes.
 	IgnoreBudgets []string `protobuf:"bytes,80,rep,name=ignore_budgets,json=ignoreBudgets,proto3" json:"ignore_budgets,omitempty"`
-	// Whether the plan includes the part that follows it. See ApplyRequest.all_parts.
+	// Whether the plan includes the phase that follows it. See ApplyRequest.all_parts.
 	AllParts bool `protobuf:"varint,6,opt,name=all_parts,json=allParts,proto3" json:"all_parts,omitempty"`
 	// Whether a person is about to read and confirm the plan. Its hosts load their programs meanwhile.
 	ToConfirm bool `protobuf:"varint,7,opt,name=to_confirm,json=toConfirm,proto3" json:"to_confirm,omitempty"`
@@ -809,7 +809,7 @@ type ApplyRequest struct {
 	RenamesSpec bool `protobuf:"varint,170,opt,name=renames_spec,json=renamesSpec,proto3" json:"renames_spec,omitempty"`
 	// Guests that can lose their disk or their place in the cluster although pods stay on their Nodes.
 	IgnoreBudgets []string `protobuf:"bytes,80,rep,name=ignore_budgets,json=ignoreBudgets,proto3" json:"ignore_budgets,omitempty"`
-	// Whether the controller also runs what follows the plan (Plan.next), and holds the run lock in between. Each part is
+	// Whether the controller also runs the later phases (Plan.next), and holds the run lock in between. Each phase is
 	// a run of its own, with its plan, events and summary in the stream.
 	AllParts bool `protobuf:"varint,9,opt,name=all_parts,json=allParts,proto3" json:"all_parts,omitempty"`
 	// A random id that the caller chooses. With it, the request is a goal: it continues when the caller disconnects,
@@ -1211,13 +1211,13 @@ type GuestStatus struct {
 	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Addresses without prefix length.
 	Addresses []string `protobuf:"bytes,8,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	// The Kubernetes node name; empty when it is no member.
+	// The Kubernetes node name; empty when the guest is not a node.
 	NodeName string `protobuf:"bytes,9,opt,name=node_name,json=nodeName,proto3" json:"node_name,omitempty"`
-	// The role; unspecified when it is no member.
+	// The role; unspecified when the guest is not a node.
 	Role v1.Role `protobuf:"varint,10,opt,name=role,proto3,enum=homelab.v1.Role" json:"role,omitempty"`
 	// Its generation; 0 before it is created.
 	Generation int32 `protobuf:"varint,11,opt,name=generation,proto3" json:"generation,omitempty"`
-	// The latest check inside the guest; unset when there was none.
+	// The latest probe inside the guest; unset when there was none.
 	Look *v1.GuestLook `protobuf:"bytes,12,opt,name=look,proto3" json:"look,omitempty"`
 	// Since when it is unhealthy; unset when it is not, or when the time is not known.
 	Since *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=since,proto3" json:"since,omitempty"`
@@ -1225,7 +1225,7 @@ type GuestStatus struct {
 	Signal string `protobuf:"bytes,14,opt,name=signal,proto3" json:"signal,omitempty"`
 	// When the boot of a booting guest times out; unset for other guests.
 	Until *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=until,proto3" json:"until,omitempty"`
-	// Why it is parked after repeated failures; empty when it is not.
+	// Why its automatic repair is suspended after repeated failures; empty when it is not.
 	Parked string `protobuf:"bytes,16,opt,name=parked,proto3" json:"parked,omitempty"`
 	// What happens when it is unhealthy: recreate, restart or report.
 	Policy string `protobuf:"bytes,17,opt,name=policy,proto3" json:"policy,omitempty"`
@@ -1259,11 +1259,11 @@ type GuestStatus struct {
 	LeftWithData bool `protobuf:"varint,33,opt,name=left_with_data,json=leftWithData,proto3" json:"left_with_data,omitempty"`
 	// Whether homelab has cordoned its Node, so that an apply lifts the cordon.
 	OwnCordon bool `protobuf:"varint,29,opt,name=own_cordon,json=ownCordon,proto3" json:"own_cordon,omitempty"`
-	// Why only one of its guest agent and SSH answers; empty when both do.
+	// Why the guest is partly unreachable: only one of its QEMU guest agent and SSH answers. Empty when both do.
 	PartlySilent string `protobuf:"bytes,30,opt,name=partly_silent,json=partlySilent,proto3" json:"partly_silent,omitempty"`
 	// The VMs that it had on removed hosts which are on again. They have its addresses.
 	OldVms []*OldVm `protobuf:"bytes,34,rep,name=old_vms,json=oldVms,proto3" json:"old_vms,omitempty"`
-	// Why its verify commands, or those of the cluster at its turn, have failed; empty unless they still must succeed.
+	// Why its verify commands, or those of the cluster during its update, have failed; empty unless they still must succeed.
 	VerifyFailure string `protobuf:"bytes,220,opt,name=verify_failure,json=verifyFailure,proto3" json:"verify_failure,omitempty"`
 	// The mounts of the Spec that the running guest's /etc/fstab lacks. Empty from older controllers.
 	MissingMounts []*v1.Mount `protobuf:"bytes,300,rep,name=missing_mounts,json=missingMounts,proto3" json:"missing_mounts,omitempty"`
@@ -1750,12 +1750,12 @@ type ClusterStatus struct {
 	EtcdSpace *v1.EtcdSpace `protobuf:"bytes,61,opt,name=etcd_space,json=etcdSpace,proto3" json:"etcd_space,omitempty"`
 	// The alarms that etcd has raised, sorted: CORRUPT, NOSPACE.
 	EtcdAlarms []string `protobuf:"bytes,62,rep,name=etcd_alarms,json=etcdAlarms,proto3" json:"etcd_alarms,omitempty"`
-	// The shared address (k3s.endpoint.vip); empty when the Spec has none.
+	// The virtual IP (k3s.endpoint.vip); empty when the Spec has none.
 	Vip string `protobuf:"bytes,63,opt,name=vip,proto3" json:"vip,omitempty"`
-	// Whether the API answers at the shared address. Yes when a server other than its holder reaches it there, unknown
-	// when only its holder does, and unset when no server tried.
+	// Whether the API answers at the virtual IP. Yes when a server that does not have the virtual IP reaches the API there,
+	// unknown when only the server with the virtual IP does, and unset when no server tried.
 	VipAnswers *v1.Fact `protobuf:"bytes,64,opt,name=vip_answers,json=vipAnswers,proto3" json:"vip_answers,omitempty"`
-	// The server guest that has the shared address on an interface; empty when none was seen to have it.
+	// The server guest that has the virtual IP on an interface; empty when none was seen to have it.
 	VipHolder string `protobuf:"bytes,80,opt,name=vip_holder,json=vipHolder,proto3" json:"vip_holder,omitempty"`
 	// Says that the servers belong to different etcd clusters; empty when they do not.
 	Split string `protobuf:"bytes,65,opt,name=split,proto3" json:"split,omitempty"`
@@ -2195,7 +2195,7 @@ type ClusterFinding struct {
 	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
 	// Whether it is an error and not only a warning.
 	Bad bool `protobuf:"varint,5,opt,name=bad,proto3" json:"bad,omitempty"`
-	// The ways out that the text words. Empty from older controllers.
+	// The fixes that the text describes. Empty from older controllers.
 	WaysOut       []*v1.WayOut `protobuf:"bytes,360,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2276,7 +2276,7 @@ func (x *ClusterFinding) GetWaysOut() []*v1.WayOut {
 // MemberStatus is one etcd member and the guest that it belongs to.
 type MemberStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The member.
+	// The etcd member.
 	Member *v1.EtcdMember `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	// The guest; empty when the member belongs to none (a ghost).
 	Guest string `protobuf:"bytes,2,opt,name=guest,proto3" json:"guest,omitempty"`
@@ -2342,7 +2342,7 @@ type StatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether to observe now. Otherwise the response holds the latest known state.
 	Fresh bool `protobuf:"varint,1,opt,name=fresh,proto3" json:"fresh,omitempty"`
-	// Whether to check the guests from inside, and the cluster.
+	// Whether to probe the guests from inside, and the cluster.
 	Looks bool `protobuf:"varint,2,opt,name=looks,proto3" json:"looks,omitempty"`
 	// Whether to list the backup storages now. That can take half a minute.
 	ListArchives  bool `protobuf:"varint,780,opt,name=list_archives,json=listArchives,proto3" json:"list_archives,omitempty"`
@@ -2420,10 +2420,10 @@ type StatusResponse struct {
 	Paused string `protobuf:"bytes,7,opt,name=paused,proto3" json:"paused,omitempty"`
 	// Complete and partial image files on the hosts that answer, by name, host and digest.
 	Images []*ImageStatus `protobuf:"bytes,8,rep,name=images,proto3" json:"images,omitempty"`
-	// Certificates that should have been renewed by now: of agents and controllers in the last sixth of their lifetime,
-	// of people in the last 14 days, of CAs in the last year. Only the latest certificate of each holder is listed.
+	// Expiring certificates that should have been renewed by now: of agents and controllers in the last sixth of their
+	// lifetime, of people in the last 14 days, of CAs in the last year. Only the latest certificate of each user is listed.
 	Ending []*CertificateStatus `protobuf:"bytes,9,rep,name=ending,proto3" json:"ending,omitempty"`
-	// System disks that guests had before they were recreated or deleted, by guest, host and VMID.
+	// The retained system disks that guests had before they were recreated or deleted, by guest, host and VMID.
 	Kept []*v1.KeptDisk `protobuf:"bytes,10,rep,name=kept,proto3" json:"kept,omitempty"`
 	// Guests of ours that the Spec no longer names, by name. They are left alone.
 	Dropped []*GuestStatus `protobuf:"bytes,11,rep,name=dropped,proto3" json:"dropped,omitempty"`
@@ -2433,9 +2433,9 @@ type StatusResponse struct {
 	Version string `protobuf:"bytes,13,opt,name=version,proto3" json:"version,omitempty"`
 	// When this controller first saw each problem, by its id.
 	FirstSeen map[string]*timestamppb.Timestamp `protobuf:"bytes,14,rep,name=first_seen,json=firstSeen,proto3" json:"first_seen,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Since when other controllers do not answer the gossip, by name. One that was shut down cleanly is left out.
+	// Since when other controllers are unreachable by gossip, by name. A controller that was shut down cleanly is omitted.
 	SilentControllers map[string]*timestamppb.Timestamp `protobuf:"bytes,15,rep,name=silent_controllers,json=silentControllers,proto3" json:"silent_controllers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The state of the backups in each place; empty before the first backup, and from older controllers.
+	// The state of the backups at each destination; empty before the first backup, and from older controllers.
 	Backups []*BackupStatus `protobuf:"bytes,16,rep,name=backups,proto3" json:"backups,omitempty"`
 	// The state of that Spec itself; unset from older controllers.
 	SpecState *SpecState `protobuf:"bytes,17,opt,name=spec_state,json=specState,proto3" json:"spec_state,omitempty"`
@@ -2779,7 +2779,7 @@ func (*HoldSelftestResponse) Descriptor() ([]byte, []int) {
 // Advice is what the planner would accept against one problem.
 type Advice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The ways out, the best first.
+	// The fixes, the best first.
 	WaysOut       []*v1.WayOut `protobuf:"bytes,1,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2992,7 +2992,7 @@ type GoalStatus struct {
 	What string `protobuf:"bytes,1,opt,name=what,proto3" json:"what,omitempty"`
 	// Who confirmed it.
 	By string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
-	// When its present part began.
+	// When its current phase began.
 	Since *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
 	// Why it does not go on yet; empty if that is not known.
 	Waits string `protobuf:"bytes,4,opt,name=waits,proto3" json:"waits,omitempty"`
@@ -3000,7 +3000,7 @@ type GoalStatus struct {
 	Cause string `protobuf:"bytes,330,opt,name=cause,proto3" json:"cause,omitempty"`
 	// The run in which it has failed, or 0.
 	Run int64 `protobuf:"varint,331,opt,name=run,proto3" json:"run,omitempty"`
-	// How to do the rest of a goal that has failed or was ended.
+	// The next steps that finish a goal that has failed or was cancelled.
 	WaysOut       []*v1.WayOut `protobuf:"bytes,332,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3256,7 +3256,7 @@ type RunRecord struct {
 	Summary *v1.Summary `protobuf:"bytes,6,opt,name=summary,proto3" json:"summary,omitempty"`
 	// What was asked for, for people: apply homelab.yaml. It is empty for runs of earlier versions.
 	What string `protobuf:"bytes,7,opt,name=what,proto3" json:"what,omitempty"`
-	// The goal that the run is a part of; empty for none.
+	// The goal that the run is a phase of; empty for none.
 	GoalId string `protobuf:"bytes,8,opt,name=goal_id,json=goalId,proto3" json:"goal_id,omitempty"`
 	// The run that continues after this one under the same confirmation; 0 for none. It starts a moment after this run
 	// has ended.
@@ -3480,7 +3480,7 @@ func (x *ListRunsResponse) GetRuns() []*RunRecord {
 // FollowRunRequest names a run.
 type FollowRunRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The run's number; 0 is the latest run and, with follow, the later parts of its goal.
+	// The run's number; 0 is the latest run and, with follow, the later phases of its goal.
 	Run int64 `protobuf:"varint,1,opt,name=run,proto3" json:"run,omitempty"`
 	// Whether to continue until the run ends.
 	Follow        bool `protobuf:"varint,2,opt,name=follow,proto3" json:"follow,omitempty"`
@@ -4058,7 +4058,7 @@ type WhyEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// When it happened.
 	Time *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
-	// The kind: seen, planned, done, failed, skipped, refused or parked.
+	// The kind: seen, planned, done, failed, skipped, refused or parked (repair suspended).
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The text, for people.
 	Text string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
@@ -4186,7 +4186,7 @@ type PauseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why, for people; can be empty.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Whether unfinished goals go on after the pause. Otherwise it ends them.
+	// Whether unfinished goals continue after the pause. Otherwise the pause cancels them.
 	KeepsGoals    bool `protobuf:"varint,330,opt,name=keeps_goals,json=keepsGoals,proto3" json:"keeps_goals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4241,7 +4241,7 @@ type PauseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why all changes are paused, by whom and since when.
 	Paused string `protobuf:"bytes,1,opt,name=paused,proto3" json:"paused,omitempty"`
-	// The goals that the pause has ended.
+	// The goals that the pause has cancelled.
 	Ended         []*GoalStatus `protobuf:"bytes,330,rep,name=ended,proto3" json:"ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4291,11 +4291,11 @@ func (x *PauseResponse) GetEnded() []*GoalStatus {
 	return nil
 }
 
-// ResumeRequest asks to end a pause, or to unpark a guest.
+// ResumeRequest asks to end a pause, or to resume the suspended repair of a guest.
 type ResumeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The guest to unpark, or a workload as namespace/name that changes no longer wait for. Empty ends the pause of all
-	// changes.
+	// The guest whose repair is resumed, or a workload as namespace/name that changes no longer wait for. Empty ends the
+	// pause of all changes.
 	Guest         string `protobuf:"bytes,1,opt,name=guest,proto3" json:"guest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4428,9 +4428,9 @@ type OrphansResponse struct {
 	Orphans []*v1.Orphan `protobuf:"bytes,1,rep,name=orphans,proto3" json:"orphans,omitempty"`
 	// Hosts that did not answer, with the reason.
 	Unknown []*v1.Note `protobuf:"bytes,2,rep,name=unknown,proto3" json:"unknown,omitempty"`
-	// Holder VMs of ours and their disks.
+	// Our placeholder VMs and their disks.
 	Holders []*HolderStatus `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"`
-	// Old system disks that are kept.
+	// The retained system disks.
 	Kept          []*v1.KeptDisk `protobuf:"bytes,4,rep,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4494,7 +4494,7 @@ func (x *OrphansResponse) GetKept() []*v1.KeptDisk {
 	return nil
 }
 
-// HolderStatus is a holder VM, which keeps the data disks of a guest.
+// HolderStatus is a placeholder VM, which keeps the data disks of a guest.
 type HolderStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its host.
@@ -4503,7 +4503,7 @@ type HolderStatus struct {
 	Vmid int32 `protobuf:"varint,2,opt,name=vmid,proto3" json:"vmid,omitempty"`
 	// The guest that the disks belong to.
 	Guest string `protobuf:"bytes,3,opt,name=guest,proto3" json:"guest,omitempty"`
-	// The disks. When there are none, the holder can be removed, unless they are unknown.
+	// The disks. When there are none, the placeholder VM can be removed, unless they are unknown.
 	Disks []*v1.Disk `protobuf:"bytes,4,rep,name=disks,proto3" json:"disks,omitempty"`
 	// Whether its host did not show its configuration, so that its disks are unknown.
 	DisksUnknown bool `protobuf:"varint,5,opt,name=disks_unknown,json=disksUnknown,proto3" json:"disks_unknown,omitempty"`
@@ -5030,7 +5030,7 @@ type RevokeCertificateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The serial number of one certificate, in hex.
 	Serial string `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"`
-	// The holder, as ROLE@NAME, whose certificates are all revoked; instead of serial.
+	// The user, as ROLE@NAME, whose certificates are all revoked; instead of serial.
 	Holder        string `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5087,11 +5087,11 @@ type RevokeCertificateResponse struct {
 	Serials []string `protobuf:"bytes,1,rep,name=serials,proto3" json:"serials,omitempty"`
 	// The number of the current list of revoked certificates.
 	Number int64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
-	// The admin whose access has ended, as ROLE@NAME; empty for other roles, and from older controllers.
+	// The admin whose access was revoked, as ROLE@NAME; empty for other roles, and from older controllers.
 	Admin string `protobuf:"bytes,450,opt,name=admin,proto3" json:"admin,omitempty"`
-	// The sessions and links that this admin had created. They have ended.
+	// The sessions and links that this admin had created. They are revoked.
 	Sessions []*SessionStatus `protobuf:"bytes,451,rep,name=sessions,proto3" json:"sessions,omitempty"`
-	// The tokens that this admin had created. The unused ones have ended. A host that has used one keeps its certificate.
+	// The tokens that this admin had created. The unused ones are revoked. A host that has used one keeps its certificate.
 	Tokens []*TokenStatus `protobuf:"bytes,452,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	// The admin who has another valid certificate, and so keeps its sessions and tokens; else empty.
 	RemainingAdmin string `protobuf:"bytes,453,opt,name=remaining_admin,json=remainingAdmin,proto3" json:"remaining_admin,omitempty"`
@@ -6092,9 +6092,9 @@ type CertificateStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its serial number in hex.
 	Serial string `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"`
-	// The holder's name; for a CA, the name in its certificate.
+	// The user's name; for a CA, the name in its certificate.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The holder's role; for a CA, root or issuing.
+	// The user's role; for a CA, root or issuing.
 	Role string `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
 	// The name of the CA that issued it.
 	Issuer string `protobuf:"bytes,4,opt,name=issuer,proto3" json:"issuer,omitempty"`
@@ -6533,7 +6533,7 @@ type AddRootResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The current bundle of roots, PEM.
 	Roots []byte `protobuf:"bytes,1,opt,name=roots,proto3" json:"roots,omitempty"`
-	// All holders of a known certificate that is not revoked, by role and name.
+	// All users of a known certificate that is not revoked, by role and name.
 	Holders       []*TrustHolder `protobuf:"bytes,2,rep,name=holders,proto3" json:"holders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6583,10 +6583,10 @@ func (x *AddRootResponse) GetHolders() []*TrustHolder {
 	return nil
 }
 
-// TrustHolder is the holder of a certificate.
+// TrustHolder is the user of a certificate: a person, a host agent or a controller.
 type TrustHolder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The holder as ROLE@NAME.
+	// The user as ROLE@NAME.
 	Holder string `protobuf:"bytes,1,opt,name=holder,proto3" json:"holder,omitempty"`
 	// How far it has moved to the new root.
 	State TrustState `protobuf:"varint,2,opt,name=state,proto3,enum=homelab.controller.v1.TrustState" json:"state,omitempty"`
@@ -6706,12 +6706,12 @@ func (x *DropRootsRequest) GetForce() bool {
 // DropRootsResponse holds the trust after the call.
 type DropRootsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether the root is the only one now. If not, some of the holders are late, or are people without a new
+	// Whether the root is the only one now. If not, some of the users are late, or are people without a new
 	// certificate.
 	Dropped bool `protobuf:"varint,1,opt,name=dropped,proto3" json:"dropped,omitempty"`
 	// The current bundle of roots, PEM.
 	Roots []byte `protobuf:"bytes,2,opt,name=roots,proto3" json:"roots,omitempty"`
-	// All holders of a known certificate that is not revoked, by role and name.
+	// All users of a known certificate that is not revoked, by role and name.
 	Holders       []*TrustHolder `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6805,7 +6805,7 @@ func (*TestNotificationsRequest) Descriptor() ([]byte, []int) {
 	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{80}
 }
 
-// TestNotificationsResponse says how it went.
+// TestNotificationsResponse holds the result for each service.
 type TestNotificationsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Each service, in the order of the configuration.
@@ -6909,7 +6909,7 @@ func (x *NotificationResult) GetError() string {
 // GetSpecRequest asks for the Spec that was applied last.
 type GetSpecRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether the text includes all that was chosen for a short Spec. A controller that ignores this has no short Specs.
+	// Whether the text includes the automatically assigned values of a short Spec. A controller that ignores this has no short Specs.
 	Resolved bool `protobuf:"varint,1,opt,name=resolved,proto3" json:"resolved,omitempty"`
 	// A guest whose Spec is meant; empty for the default Spec.
 	Guest         string `protobuf:"bytes,600,opt,name=guest,proto3" json:"guest,omitempty"`
@@ -7034,12 +7034,12 @@ func (x *GetSpecResponse) GetAt() *timestamppb.Timestamp {
 	return nil
 }
 
-// BackupStatus is the state of the backups in one place.
+// BackupStatus is the state of the backups at one destination.
 type BackupStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The kind of place.
+	// The kind of destination.
 	Kind BackupPlaceKind `protobuf:"varint,1,opt,name=kind,proto3,enum=homelab.controller.v1.BackupPlaceKind" json:"kind,omitempty"`
-	// The folder or the bucket's URL; empty for the other kinds.
+	// The destination's folder or bucket URL; empty for the other kinds.
 	Place string `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"`
 	// The last backup that arrived; empty when none has.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
@@ -7169,7 +7169,7 @@ type CreateBackupResponse struct {
 	File *v1.BackupFile `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
 	// The name of the first etcd snapshot in it; empty when it has none.
 	Snapshot string `protobuf:"bytes,2,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
-	// The result for each place.
+	// The result for each destination.
 	Places []*BackupStatus `protobuf:"bytes,3,rep,name=places,proto3" json:"places,omitempty"`
 	// All etcd snapshots in it. Empty from an older controller.
 	Snapshots     []*v1.Snapshot `protobuf:"bytes,4,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
@@ -7272,14 +7272,14 @@ func (*ListBackupsRequest) Descriptor() ([]byte, []int) {
 	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{88}
 }
 
-// BackupCopy is a backup in one place.
+// BackupCopy is a backup at one destination.
 type BackupCopy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The file.
 	File *v1.BackupFile `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
-	// The kind of place.
+	// The kind of destination.
 	Kind BackupPlaceKind `protobuf:"varint,2,opt,name=kind,proto3,enum=homelab.controller.v1.BackupPlaceKind" json:"kind,omitempty"`
-	// The name of the controller or host, the folder, or the bucket's URL.
+	// The destination: the name of the controller or host, the folder, or the bucket's URL.
 	Place         string `protobuf:"bytes,3,opt,name=place,proto3" json:"place,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7341,7 +7341,7 @@ type ListBackupsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The copies, newest first.
 	Copies []*BackupCopy `protobuf:"bytes,1,rep,name=copies,proto3" json:"copies,omitempty"`
-	// The places that could not be listed, with the reason. The note's host is the place.
+	// The destinations that could not be listed, with the reason. The note's host is the destination.
 	Unknown       []*v1.Note `protobuf:"bytes,2,rep,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -95,21 +95,21 @@ type ControllerServiceClient interface {
 	Why(ctx context.Context, in *WhyRequest, opts ...grpc.CallOption) (*WhyResponse, error)
 	// Pause blocks all changes until Resume. Running steps finish.
 	Pause(ctx context.Context, in *PauseRequest, opts ...grpc.CallOption) (*PauseResponse, error)
-	// Resume ends a pause, or unparks one guest.
+	// Resume ends a pause, or resumes the suspended repair of one guest.
 	Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*ResumeResponse, error)
 	// Orphans lists volumes that are in no configuration, on all hosts that answer.
 	Orphans(ctx context.Context, in *OrphansRequest, opts ...grpc.CallOption) (*OrphansResponse, error)
 	// ListSnapshots lists the etcd snapshots on the hosts.
 	ListSnapshots(ctx context.Context, in *ListSnapshotsRequest, opts ...grpc.CallOption) (*ListSnapshotsResponse, error)
-	// DeleteSnapshots deletes etcd snapshots on the hosts that answer, and leaves them out of later backups.
+	// DeleteSnapshots deletes etcd snapshots on the hosts that answer, and excludes them from later backups.
 	DeleteSnapshots(ctx context.Context, in *DeleteSnapshotsRequest, opts ...grpc.CallOption) (*DeleteSnapshotsResponse, error)
 	// GetSpec returns a stored Spec, or NotFound. The response can hold secrets.
 	GetSpec(ctx context.Context, in *GetSpecRequest, opts ...grpc.CallOption) (*GetSpecResponse, error)
-	// CreateBackup writes a backup of the fleet, and waits until each place has its copy or has failed.
+	// CreateBackup writes a backup of the fleet, and waits until each destination has its copy or has failed.
 	CreateBackup(ctx context.Context, in *CreateBackupRequest, opts ...grpc.CallOption) (*CreateBackupResponse, error)
-	// ListBackups lists the backups of the fleet in all places.
+	// ListBackups lists the backups of the fleet at all destinations.
 	ListBackups(ctx context.Context, in *ListBackupsRequest, opts ...grpc.CallOption) (*ListBackupsResponse, error)
-	// GetBackup returns one backup, from the nearest place that has it.
+	// GetBackup returns one backup, from the nearest destination that has it.
 	GetBackup(ctx context.Context, in *GetBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetBackupResponse], error)
 	// ListAudit returns the audit log: each call that changes something or reveals a secret, who made it, and its
 	// result. The log never contains the text of a Spec, the arguments and input of a command, or secrets.
@@ -129,7 +129,7 @@ type ControllerServiceClient interface {
 	CreateSession(ctx context.Context, in *CreateSessionRequest, opts ...grpc.CallOption) (*CreateSessionResponse, error)
 	// ListSessions returns the browsers that have access to the web pages, and the links that were not used yet.
 	ListSessions(ctx context.Context, in *ListSessionsRequest, opts ...grpc.CallOption) (*ListSessionsResponse, error)
-	// RevokeSession ends the access of one browser.
+	// RevokeSession revokes the access of one browser.
 	RevokeSession(ctx context.Context, in *RevokeSessionRequest, opts ...grpc.CallOption) (*RevokeSessionResponse, error)
 	// Trust returns the roots, the CAs and the certificates of the fleet.
 	Trust(ctx context.Context, in *TrustRequest, opts ...grpc.CallOption) (*TrustResponse, error)
@@ -592,21 +592,21 @@ type ControllerServiceServer interface {
 	Why(context.Context, *WhyRequest) (*WhyResponse, error)
 	// Pause blocks all changes until Resume. Running steps finish.
 	Pause(context.Context, *PauseRequest) (*PauseResponse, error)
-	// Resume ends a pause, or unparks one guest.
+	// Resume ends a pause, or resumes the suspended repair of one guest.
 	Resume(context.Context, *ResumeRequest) (*ResumeResponse, error)
 	// Orphans lists volumes that are in no configuration, on all hosts that answer.
 	Orphans(context.Context, *OrphansRequest) (*OrphansResponse, error)
 	// ListSnapshots lists the etcd snapshots on the hosts.
 	ListSnapshots(context.Context, *ListSnapshotsRequest) (*ListSnapshotsResponse, error)
-	// DeleteSnapshots deletes etcd snapshots on the hosts that answer, and leaves them out of later backups.
+	// DeleteSnapshots deletes etcd snapshots on the hosts that answer, and excludes them from later backups.
 	DeleteSnapshots(context.Context, *DeleteSnapshotsRequest) (*DeleteSnapshotsResponse, error)
 	// GetSpec returns a stored Spec, or NotFound. The response can hold secrets.
 	GetSpec(context.Context, *GetSpecRequest) (*GetSpecResponse, error)
-	// CreateBackup writes a backup of the fleet, and waits until each place has its copy or has failed.
+	// CreateBackup writes a backup of the fleet, and waits until each destination has its copy or has failed.
 	CreateBackup(context.Context, *CreateBackupRequest) (*CreateBackupResponse, error)
-	// ListBackups lists the backups of the fleet in all places.
+	// ListBackups lists the backups of the fleet at all destinations.
 	ListBackups(context.Context, *ListBackupsRequest) (*ListBackupsResponse, error)
-	// GetBackup returns one backup, from the nearest place that has it.
+	// GetBackup returns one backup, from the nearest destination that has it.
 	GetBackup(*GetBackupRequest, grpc.ServerStreamingServer[GetBackupResponse]) error
 	// ListAudit returns the audit log: each call that changes something or reveals a secret, who made it, and its
 	// result. The log never contains the text of a Spec, the arguments and input of a command, or secrets.
@@ -626,7 +626,7 @@ type ControllerServiceServer interface {
 	CreateSession(context.Context, *CreateSessionRequest) (*CreateSessionResponse, error)
 	// ListSessions returns the browsers that have access to the web pages, and the links that were not used yet.
 	ListSessions(context.Context, *ListSessionsRequest) (*ListSessionsResponse, error)
-	// RevokeSession ends the access of one browser.
+	// RevokeSession revokes the access of one browser.
 	RevokeSession(context.Context, *RevokeSessionRequest) (*RevokeSessionResponse, error)
 	// Trust returns the roots, the CAs and the certificates of the fleet.
 	Trust(context.Context, *TrustRequest) (*TrustResponse, error)

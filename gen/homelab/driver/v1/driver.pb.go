@@ -544,8 +544,8 @@ type UpdateRequest struct {
 	Deadline *durationpb.Duration `protobuf:"bytes,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	// The settings to change, as in Change. Empty is cpus, memory and disks. These then only grow.
 	Settings []string `protobuf:"bytes,4,rep,name=settings,proto3" json:"settings,omitempty"`
-	// Whether the settings must take effect at once. What Proxmox cannot change while the VM runs is taken back, and the
-	// call is Refused. Without it such settings wait for the VM's next start.
+	// Whether the settings must take effect at once. What Proxmox cannot change while the VM runs is rolled back, and the
+	// call is Refused. Otherwise such settings are pending until the VM's next start.
 	AtOnce        bool `protobuf:"varint,5,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1710,7 +1710,7 @@ func (*AdoptResponse_Event) isAdoptResponse_Part() {}
 
 func (*AdoptResponse_Vm) isAdoptResponse_Part() {}
 
-// CreateHolderRequest asks for a VM that holds data disks.
+// CreateHolderRequest asks for a placeholder VM, which holds data disks.
 type CreateHolderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its identity. The guest in the mark is holder@GUEST.
@@ -1774,7 +1774,7 @@ func (x *CreateHolderRequest) GetDeadline() *durationpb.Duration {
 	return nil
 }
 
-// CreateHolderResponse is an event or, at the end, the VM.
+// CreateHolderResponse is an event or, at the end, the placeholder VM.
 type CreateHolderResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Exactly one of them is set.
@@ -2587,7 +2587,7 @@ type CheckDestroyRequest struct {
 	Named bool `protobuf:"varint,3,opt,name=named,proto3" json:"named,omitempty"`
 	// As in DestroyRequest.
 	Purge bool `protobuf:"varint,4,opt,name=purge,proto3" json:"purge,omitempty"`
-	// The template that its successor will be cloned from. If another node has it, that node must take calls.
+	// The template that the replacement VM will be cloned from. If another node has it, that node must accept calls.
 	Template      *v1.Identity `protobuf:"bytes,5,opt,name=template,proto3" json:"template,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -75,8 +75,8 @@ type DriverServiceClient interface {
 	// Adopt writes the mark of an identity into the description of a VM. The VM must have that VMID and uuid, and no
 	// other mark than AdoptRequest.replaces.
 	Adopt(ctx context.Context, in *AdoptRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AdoptResponse], error)
-	// CreateHolder creates a VM without disks and network, which holds data disks for a while. It succeeds when one
-	// with the same identity exists.
+	// CreateHolder creates a placeholder VM: a VM without disks and network, which holds data disks for a while. It succeeds
+	// when a VM with the same identity exists.
 	CreateHolder(ctx context.Context, in *CreateHolderRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CreateHolderResponse], error)
 	// MoveDisk moves a disk from one stopped VM of ours to the same slot of another. It succeeds when the disk is there
 	// already.
@@ -500,8 +500,8 @@ type DriverServiceServer interface {
 	// Adopt writes the mark of an identity into the description of a VM. The VM must have that VMID and uuid, and no
 	// other mark than AdoptRequest.replaces.
 	Adopt(*AdoptRequest, grpc.ServerStreamingServer[AdoptResponse]) error
-	// CreateHolder creates a VM without disks and network, which holds data disks for a while. It succeeds when one
-	// with the same identity exists.
+	// CreateHolder creates a placeholder VM: a VM without disks and network, which holds data disks for a while. It succeeds
+	// when a VM with the same identity exists.
 	CreateHolder(*CreateHolderRequest, grpc.ServerStreamingServer[CreateHolderResponse]) error
 	// MoveDisk moves a disk from one stopped VM of ours to the same slot of another. It succeeds when the disk is there
 	// already.
